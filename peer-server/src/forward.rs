@@ -126,6 +126,7 @@ impl Forward {
         F: Future<Output = Result<Response<A>, Status>>,
         C: Fn(Channel, Request<Q>) -> F,
     {
+        let call = |channel, message| call(channel, until(deadline, message));
         self.call_over(message, (deadline, ATTEMPT_TIMEOUT), |endpoint| self.transactors.to(endpoint), call)
             .await
     }
@@ -145,8 +146,7 @@ impl Forward {
             request.resent |= applied.remains();
         };
         let response = if let Some(local) = self.local.get() {
-            let transact = |(), request: Request<v1::TransactRequest>| {
-                let mut request = request.into_inner();
+            let transact = |(), mut request: v1::TransactRequest| {
                 prepare(&mut request);
                 request.answer_bytes = request.answer_bytes.min(MESSAGE_BYTES as u32);
                 applied.over(local.transact(request).map_ok(Response::new))
@@ -154,9 +154,9 @@ impl Forward {
             self.call_over(message, (deadline, ATTEMPT_TIMEOUT), |_| Ok(()), transact).await
         } else {
             let connect = |endpoint: &str| self.transactors.transactions(endpoint);
-            let transact = |connection: Transactions, mut request: Request<v1::TransactRequest>| {
-                prepare(request.get_mut());
-                applied.over(async move { connection.transact(request).await })
+            let transact = |connection: Transactions, mut request: v1::TransactRequest| {
+                prepare(&mut request);
+                applied.over(async move { connection.transact(until(deadline, request)).await })
             };
             self.call_over(message, (deadline, ATTEMPT_TIMEOUT), connect, transact).await
         };
@@ -176,7 +176,7 @@ impl Forward {
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
-        C: Fn(W, Request<Q>) -> F,
+        C: Fn(W, Q) -> F,
     {
         if !self.peer.is_written() {
             let error = Error::new(
@@ -196,12 +196,10 @@ impl Forward {
                     let silence = || to_status(&Error::new(Code::Unreachable, "no transactor answered"));
                     return Err(unknown.or(latest).unwrap_or_else(silence));
                 }
-                let mut request = Request::new(message.clone());
-                request.set_timeout(left);
                 let connection = connect(&endpoint).map_err(|error| to_status(&error))?;
                 let response = self
                     .contact
-                    .wait(Box::pin(call(connection, request)), Some(now + timeout.min(left)))
+                    .wait(Box::pin(call(connection, message.clone())), Some(now + timeout.min(left)))
                     .await;
                 self.record(&endpoint, response.as_ref(), deadline);
                 let last = match response {
@@ -258,6 +256,13 @@ impl Forward {
             || error.kind() == annals_edn::Kind::Unavailable
             || (disk && self.peer.by_likelihood().len() > 1)
     }
+}
+
+/// The request with `message` that ends at `deadline`.
+fn until<Q>(deadline: Instant, message: Q) -> Request<Q> {
+    let mut request = Request::new(message);
+    request.set_timeout(deadline.saturating_duration_since(Instant::now()));
+    request
 }
 
 /// The timeout of a request that must end at `deadline`.

@@ -6,6 +6,7 @@
 //! has no task of its own. docs/overload.md describes the policies.
 
 mod admission;
+mod cores;
 mod cpu;
 mod job;
 mod memory;
@@ -50,7 +51,7 @@ pub(crate) static REQUESTS: RequestMemory = RequestMemory::new();
 pub struct Capacity {
     /// The number of jobs that run at once.
     pub workers: usize,
-    /// The number of cores.
+    /// The most cores that the process uses. The scheduler assumes fewer while the host provides fewer.
     pub cores: usize,
     /// The memory of the process.
     pub memory: MemoryBudget,
@@ -114,15 +115,25 @@ impl Scheduler {
     /// `OVERLOADED` if the queue is full, or the job has waited for a third of its timeout; the reason of a stopped
     /// job.
     pub async fn admit(self: &Arc<Self>, job: &Job) -> Result<Slot> {
+        self.await_start(self.enter(job)?).await
+    }
+
+    /// Starts or queues `job`. Its state tells which.
+    pub(crate) fn enter(self: &Arc<Self>, job: &Job) -> Result<Slot> {
         let (_, quota) = job.scheduled.get_or_init(|| (self.clone(), self.quotas.of(job.principal())));
         let pressure = self.memory.pressure(job.started);
         self.admission.enter(job, quota, pressure).map_err(|reason| self.reject(reason))?;
-        let slot = Slot {
+        Ok(Slot {
             scheduler: self.clone(),
             job: job.clone(),
             has_responded: false,
             _read: RunningRead::start(),
-        };
+        })
+    }
+
+    /// Waits until the job of `slot` has left the queue.
+    pub(crate) async fn await_start(&self, slot: Slot) -> Result<Slot> {
+        let job = &slot.job;
         if job.state() != State::Queued {
             return Ok(slot);
         }
@@ -222,7 +233,7 @@ impl Scheduler {
             let victim = self.memory.largest().unwrap_or_else(|| job.clone());
             if victim.is_set() {
                 job.waiting(State::WaitingForMemory, || std::thread::sleep(memory::FRESH));
-            } else {
+            } else if self.memory.is_still_critical() {
                 victim.stop(self.out_of_memory(&victim));
             }
         }
@@ -252,6 +263,7 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         let Scheduler { admission, memory, .. } = &*self.scheduler;
+        cpu::report_waits();
         memory.release(&self.job);
         admission.leave(&self.job, self.has_responded, memory.last_pressure());
     }
@@ -344,6 +356,7 @@ impl Governor for Job {
         if has_used_turn {
             // A job that computes has parsed its request.
             self.request_memory.release();
+            cpu::report_waits();
         }
         if has_used_turn || self.usage.memory_bytes.load(Relaxed) > 0 {
             scheduler.relieve(self);
@@ -359,6 +372,7 @@ impl Governor for Job {
 
     fn allows_helpers(&self) -> bool {
         !self.abandon_inline()
+            && self.scheduled.get().is_none_or(|(scheduler, _)| scheduler.memory.is_normal())
     }
 
     fn try_reserve(&self, bytes: usize) -> bool {

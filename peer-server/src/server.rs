@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_peer::internal::report_data_loss;
+use annals_peer::internal::{keep_warm, report_data_loss};
 use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::store::internal::is_outage;
 use annals_peer::store::{CacheConfig, MemoryConfig};
@@ -25,6 +25,7 @@ use annals_transport::{
     Audit, CancellationToken, Handle, Limits, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
 };
 use annals_wire::v1;
+use tokio::sync::watch;
 
 use self::credentials::Credentials;
 use self::health::HealthMonitor;
@@ -137,6 +138,8 @@ pub struct PeerServer {
     web: Web,
     /// The checks of the store.
     store: ProgressWatch,
+    /// Closes when the warm-up of the cache has ended.
+    warm_up: watch::Receiver<()>,
     stop: CancellationToken,
     tasks: Tasks,
 }
@@ -193,7 +196,8 @@ impl PeerServer {
             complete.loading(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
-        let server = Self::serve(server, peer, identity, names, reads, web)?;
+        let mut server = Self::serve(server, peer, identity, names, reads, web)?;
+        server.begin_warming(complete.warm_up);
         credentials.maintain(&server.tasks);
         let probe =
             server.store.clone().probe(annals_peer::roots::CHECK_INTERVAL, move || roots.check_store());
@@ -251,12 +255,23 @@ impl PeerServer {
             "health monitor",
             HealthMonitor::new(api.clone(), handle.readiness(), store.clone()).run(),
         );
-        Ok(PeerServer { api, handle, web, store, http_routes, stop: CancellationToken::new(), tasks })
+        let (warm_up, stop) = (watch::channel(()).1, CancellationToken::new());
+        Ok(PeerServer { api, handle, web, store, warm_up, http_routes, stop, tasks })
     }
 
-    /// Sends single transactions to a transactor in this process by calling it. It must be the only one that this
-    /// server is configured with.
+    fn begin_warming(&mut self, limit: Duration) {
+        let (running, warm_up) = watch::channel(());
+        self.warm_up = warm_up;
+        let (peer, id) = (self.api.peer.clone(), self.api.id.clone());
+        self.tasks.spawn("cache warming", keep_warm(peer, id, limit, move || drop(running)));
+    }
+
+    /// Sends single transactions to a transactor in this process, and follows its feed, by calling it. It must be the
+    /// only one that this server is configured with.
     pub fn commit_through(&self, transactor: LocalTransactions) {
+        if let Some(feed) = annals_transport::internal::local_feed_of(&transactor) {
+            annals_peer::internal::follow_locally(&self.api.peer, feed);
+        }
         self.api.forward.local.get_or_init(|| transactor);
     }
 
@@ -284,12 +299,14 @@ impl PeerServer {
         &self.http_routes
     }
 
-    /// Waits until the peer has caught up with the cluster's basis at startup. `/readyz` then reports ready.
+    /// Waits until the peer has caught up with the cluster's basis at startup, and has warmed its cache. `/readyz` then
+    /// reports ready.
     ///
     /// # Errors
     /// `NOT_READY` when the server is stopped first.
     pub async fn ready(&self) -> Result<()> {
         self.api.peer.ready().await?;
+        let _closed = self.warm_up.clone().changed().await;
         self.handle.readiness().set(State::Ready).await;
         Ok(())
     }

@@ -26,7 +26,7 @@ pub struct Database {
     value: RwLock<Arc<Newest>>,
     basis: watch::Sender<u64>,
     /// the newest t that the cluster is known to have committed
-    committed: watch::Sender<u64>,
+    committed: AtomicU64,
     /// not set if the peer has no maintenance worker
     wake_maintainer: OnceLock<Wake>,
     /// set if no feed advances the value
@@ -66,7 +66,7 @@ impl Database {
             incarnation,
             value: RwLock::new(Arc::new(Newest { db, lineage })),
             basis: watch::Sender::new(basis),
-            committed: watch::Sender::new(basis),
+            committed: AtomicU64::new(basis),
             wake_maintainer: OnceLock::new(),
             poll: None,
             floor: 0,
@@ -123,7 +123,7 @@ impl Database {
     /// The number of transactions by which it lags the newest known commit.
     #[must_use]
     pub fn lag(&self) -> u64 {
-        self.committed.borrow().saturating_sub(self.basis())
+        self.committed.load(Ordering::Acquire).saturating_sub(self.basis())
     }
 
     /// Waits until the value has reached `t`.
@@ -167,8 +167,7 @@ impl Database {
     /// # Errors
     /// As [`Database::reached`].
     pub async fn caught_up(&self, timeout: Duration) -> Result<Db> {
-        let committed = *self.committed.borrow();
-        self.reached(committed, timeout).await
+        self.reached(self.committed.load(Ordering::Acquire), timeout).await
     }
 
     /// The position of this value in the feed.
@@ -269,16 +268,16 @@ impl Database {
         // The old value is freed after the lock is released.
         let _old =
             std::mem::replace(&mut *self.value.write().unwrap_or_else(PoisonError::into_inner), newest);
-        self.basis.send_replace(basis);
+        // A waiter checks the value after it has subscribed, so without one there is nobody to notify.
+        self.basis.send_if_modified(|known| {
+            *known = basis;
+            self.basis.receiver_count() > 0
+        });
         self.knows_committed(basis);
     }
 
     /// Records that the cluster has committed `t`.
     pub(crate) fn knows_committed(&self, t: u64) {
-        self.committed.send_if_modified(|known| {
-            let newer = t > *known;
-            *known = t.max(*known);
-            newer
-        });
+        self.committed.fetch_max(t, Ordering::AcqRel);
     }
 }

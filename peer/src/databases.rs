@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 use annals_db::segment::{Base, SegmentPort};
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error, Kind};
+use annals_store::CachedPort;
+use annals_store::internal::{carry_over, tidy_among};
 use annals_wire::v1;
 use tokio::sync::watch;
 
@@ -68,6 +70,12 @@ pub trait Roots: Send + Sync {
     fn segment_source(&self) -> Option<&annals_transport::SegmentSource> {
         None
     }
+
+    /// The caches through which its roots are read, if they can be warmed.
+    #[doc(hidden)]
+    fn cache(&self) -> Option<Arc<CachedPort>> {
+        None
+    }
 }
 
 /// Decorates the port of a store.
@@ -75,7 +83,7 @@ pub(crate) type WrapPort = dyn Fn(Arc<dyn SegmentPort>) -> Arc<dyn SegmentPort>;
 
 /// The databases by name and by incarnation.
 pub struct Databases {
-    roots: Arc<dyn Roots>,
+    pub(crate) roots: Arc<dyn Roots>,
     catalog: RwLock<Catalog>,
     changed: watch::Sender<u64>,
     pub(crate) demand: Demand,
@@ -316,7 +324,8 @@ impl Databases {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Reads a published root. If `tidies`, removes the data that was excised before it from the disk cache. Blocks.
+    /// Reads a published root, and the successors of the hot leaves of the current one. If `tidies`, removes the data
+    /// that was excised before it from the disk cache. Blocks.
     ///
     /// # Errors
     /// Store errors.
@@ -331,8 +340,14 @@ impl Databases {
             Arc::new(DatabasePort { port, databases: databases.clone(), incarnation: id, root: root.clone() })
         };
         let (base, lineage) = self.roots.open_through(id, hash, &wrap)?;
-        if tidies {
-            self.roots.tidy(&base)?;
+        let old = self.of(id).and_then(|database| database.db().base().cloned());
+        if let (Some(cache), Some(old)) = (self.roots.cache(), old.filter(|old| old.t() < base.t())) {
+            carry_over(&cache, &old, &base);
+        }
+        match self.roots.cache() {
+            _ if !tidies => {}
+            Some(cache) => tidy_among(&cache, &base, &|other| self.read().entries.contains_key(&other)),
+            None => self.roots.tidy(&base)?,
         }
         Ok((base, lineage))
     }

@@ -8,12 +8,14 @@ mod recency;
 mod reception;
 mod root_reads;
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_db::Limits;
 use annals_edn::{Code, Error};
 use annals_transport::auth::AccessControl;
+use annals_transport::internal::{LocalFeed, OnWake};
 use annals_transport::{Backoff, ConnectOptions, TlsIdentity};
 use annals_wire::db::limits_from_wire;
 use annals_wire::from_status;
@@ -21,16 +23,19 @@ use annals_wire::v1;
 use annals_wire::v1::feed_service_client::FeedServiceClient;
 use annals_wire::v1::subscribe_request::Request;
 use annals_wire::v1::subscribe_response::Message;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Sleep, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
+use tonic::Status;
 
 use crate::databases::Databases;
 use crate::observations::Observations;
 use crate::paths::{Paths, request_status};
-use crate::peer::{Config, Selection};
+use crate::peer::{Config, Peer, Selection};
 use crate::{Loading, Result};
 use access::RuleReceiver;
 use reception::Reception;
@@ -82,6 +87,14 @@ pub(crate) struct Feed {
     pub(crate) stop: CancellationToken,
 }
 
+/// The messages of one subscription.
+type Messages = BoxStream<'static, Result<Option<Message>, Status>>;
+
+/// Makes `peer` follow a transactor in this process by calling it. It must be the only one that the peer is configured with.
+pub fn follow_locally(peer: &Peer, feed: LocalFeed) {
+    drop(peer.paths.local_feed.set(feed));
+}
+
 impl Feed {
     /// Runs until stopped: subscribes to one transactor, and moves to the next when the stream ends.
     pub(crate) async fn run(self) {
@@ -92,8 +105,10 @@ impl Feed {
         let mut rules = RuleReceiver::new(self.access.clone());
         while !self.stop.is_cancelled() {
             let endpoint = self.config.transactors[at].clone();
+            let local = self.paths.local_feed.get();
             let ended = tokio::select! {
-                () = self.stop.cancelled() => return,
+                () = OnWake::new(self.stop.cancelled()) => return,
+                _ = OnWake::new(self.paths.local_feed.wait()), if local.is_none() => continue,
                 ended = self.listen(&endpoint, &mut reception, &mut rules, &mut reads) => ended,
                 () = self.until_ready(own, return_delay), if at != own => {
                     return_delay.pause();
@@ -114,7 +129,7 @@ impl Feed {
             if failures % self.config.transactors.len() == 0 {
                 tokio::select! {
                     () = self.stop.cancelled() => return,
-                    () = tokio::time::sleep(backoff.pause()) => {}
+                    () = sleep(backoff.pause()) => {}
                 }
             }
         }
@@ -123,7 +138,7 @@ impl Feed {
     /// Waits until a transactor is ready, checking after each `delay`.
     async fn until_ready(&self, transactor: usize, delay: Backoff) {
         loop {
-            tokio::time::sleep({ delay }.pause()).await;
+            sleep({ delay }.pause()).await;
             if request_status(&self.config.transactors[transactor], &self.identity).await == Some(true) {
                 return;
             }
@@ -139,23 +154,21 @@ impl Feed {
         reads: &mut JoinSet<ReadOutcome>,
     ) -> Result<()> {
         rules.begin();
-        let channel = annals_transport::connect(endpoint, &self.identity, &ConnectOptions::node())?;
-        let mut client = FeedServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
         let (send, receive) = mpsc::channel(1);
         let start = v1::SubscribeRequest { request: Some(Request::Start(self.start(reception.begin()))) };
         send.send(start)
             .await
             .map_err(|_| Error::new(Code::Internal, "the request queue of the feed is closed"))?;
-        let answer = tokio::time::timeout(SILENCE, client.subscribe(ReceiverStream::new(receive))).await;
-        let mut stream =
-            answer.map_err(|_| self.suspend(endpoint))?.map_err(|status| from_status(&status))?.into_inner();
+        let answer = tokio::time::timeout(SILENCE, self.subscribe(endpoint, receive)).await;
+        let mut stream = answer.map_err(|_| self.suspend(endpoint))??;
         let (mut received, mut acknowledged, mut has_catalog) = (Instant::now(), Instant::now(), false);
+        let mut silence = pin!(sleep(SILENCE));
         loop {
             while let Some(read) = reception.start_read() {
                 reads.spawn_blocking(move || read.run());
             }
             tokio::select! {
-                message = self.next(endpoint, &mut stream, received + SILENCE) => {
+                message = self.next(endpoint, &mut stream, silence.as_mut(), received + SILENCE) => {
                     let Some(message) = message? else { return Ok(()) };
                     rules.take(&message, heard(&message, Instant::now()))?;
                     has_catalog = has_catalog || is_first_catalog(&message, reception)?;
@@ -212,15 +225,40 @@ impl Feed {
         Ok(())
     }
 
+    async fn subscribe(
+        &self,
+        endpoint: &str,
+        requests: mpsc::Receiver<v1::SubscribeRequest>,
+    ) -> Result<Messages> {
+        let requests = ReceiverStream::new(requests);
+        if let Some(local) = self.paths.local_feed.get() {
+            let items = local(requests.map(Ok).boxed()).await.map_err(|status| from_status(&status))?;
+            return Ok(items.map(|item| item?.into_message()).boxed());
+        }
+        let channel = annals_transport::connect(endpoint, &self.identity, &ConnectOptions::node())?;
+        let mut client = FeedServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
+        let responses = client.subscribe(requests).await.map_err(|status| from_status(&status))?;
+        Ok(responses.into_inner().map_ok(|response| response.message).boxed())
+    }
+
+    /// The next message, unless `deadline` passes first. The timer `silence` is moved there only when it has expired.
     async fn next(
         &self,
         endpoint: &str,
-        stream: &mut Streaming<v1::SubscribeResponse>,
+        stream: &mut Messages,
+        mut silence: Pin<&mut Sleep>,
         deadline: Instant,
     ) -> Result<Option<Message>> {
-        let message = tokio::time::timeout_at(deadline.into(), stream.message()).await;
-        let message = message.map_err(|_| self.suspend(endpoint))?;
-        Ok(message.map_err(|status| from_status(&status))?.and_then(|response| response.message))
+        loop {
+            tokio::select! {
+                biased;
+                message = stream.try_next() => return message.map(Option::flatten).map_err(|status| from_status(&status)),
+                () = silence.as_mut() => match silence.deadline() < deadline.into() {
+                    true => silence.as_mut().reset(deadline.into()),
+                    false => return Err(self.suspend(endpoint)),
+                },
+            }
+        }
     }
 
     /// Reports a silent transactor, so that all paths are probed. Returns the error that ends its feed.

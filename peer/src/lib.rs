@@ -13,7 +13,7 @@
 //! subscription, `paths` the transactors that respond, `observations` the health of the process, and `maintenance`
 //! the worker that prepares values for readers. [`roots`] opens published roots,
 //! [`spill`] provides disk space for large queries, [`Stores`] serves the databases in stores, and [`open`] opens one
-//! without a runtime. `loss_report` reports the databases that have lost a segment.
+//! without a runtime. `loss_report` reports the databases that have lost a segment, and `warming` shares hot leaves.
 
 mod database;
 pub mod databases;
@@ -30,6 +30,7 @@ mod shared_basis;
 pub mod spill;
 mod stores;
 mod unserved;
+mod warming;
 
 pub use annals_db as db;
 pub use annals_query as query;
@@ -44,8 +45,10 @@ pub use unserved::open;
 /// Items for the other crates of this workspace. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::feed::follow_locally;
     pub use crate::loss_report::report_data_loss;
     pub use crate::observations::{Observations, request_outage};
+    pub use crate::warming::keep_warm;
 }
 
 /// The result type of this crate.

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use annals_transport::internal::LocalFeed;
 use annals_transport::internal::Padding;
 use annals_transport::{ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{is_broken, v1};
 use futures_util::future::join_all;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::feed::Group;
@@ -35,6 +36,8 @@ pub(crate) struct Paths {
     known: Mutex<BTreeMap<String, Path>>,
     /// Signals a new suspension or a stalled transfer.
     suspended: Notify,
+    /// Set if the transactor runs in this process.
+    pub(crate) local_feed: SetOnce<LocalFeed>,
 }
 
 #[derive(Default)]
@@ -53,7 +56,7 @@ impl Path {
 
 impl Paths {
     pub(crate) fn new(transactors: Vec<String>) -> Self {
-        Self { transactors, known: Mutex::default(), suspended: Notify::new() }
+        Self { transactors, known: Mutex::default(), suspended: Notify::new(), local_feed: SetOnce::new() }
     }
 
     /// Sorts `endpoints` into the order in which to try them: the leader, the source of the feed, the others, and then

@@ -71,7 +71,7 @@ pub struct Peer {
     access: AccessControl,
     pub(crate) paths: Arc<Paths>,
     selection: Arc<Selection>,
-    connections: Arc<Connections>,
+    pub(crate) connections: Arc<Connections>,
     stop: CancellationToken,
     tasks: Tasks,
     task: Arc<tokio::sync::Mutex<Option<JoinHandle<()>>>>,

@@ -82,6 +82,10 @@ impl Roots for Fetched {
     fn segment_source(&self) -> Option<&SegmentSource> {
         Some(&self.1)
     }
+
+    fn cache(&self) -> Option<Arc<CachedPort>> {
+        Some(self.0.clone())
+    }
 }
 
 /// In a store.
@@ -122,6 +126,10 @@ impl Roots for Stored {
 
     fn segment_source(&self) -> Option<&SegmentSource> {
         self.source.as_deref()
+    }
+
+    fn cache(&self) -> Option<Arc<CachedPort>> {
+        Some(annals_store::internal::cache_of(&self.store))
     }
 }
 

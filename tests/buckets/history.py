@@ -2,6 +2,7 @@
 
 Every transaction increments a counter with a stored function and adds `PARTS` entities that carry its name. Some also
 compare and swap a register. Nothing is unique, so a transaction that is applied twice appears twice.
+The log may also hold a fence, which is an empty transaction, for each swap that was rejected after a resend.
 
 The final log is a total order, so no search for one is needed. The history is linearizable if every result equals what
 a serial execution of the log gives at some position, and these positions agree with real time.
@@ -23,6 +24,7 @@ SCHEMA = """
   :db/fn "{:params [?e] :where [[?e :state/counter ?n] [(inc ?n) ?m]] :tx [[:db/add ?e :state/counter ?m]]}"}]
 """
 SCHEMA_T = 2
+FENCE = re.compile(r'\[\[\d+ :db/txInstant #inst "[^"]*" \d+ true\]\]')
 QUERY = """[:find ?counter ?register ?name (count ?e)
             :where [:state :state/counter ?counter] [:state :state/register ?register] [?e :entry/name ?name]]"""
 
@@ -62,10 +64,10 @@ class History:
 
 @dataclass
 class Serial:
-    """A serial execution of the log. A position is a number of transactions since the schema."""
+    """A serial execution of the log. A position is a number of transactions since the schema, without fences."""
 
     names: list[str]
-    datoms: list[str]
+    transactions: list[tuple[int, str]]
     registers: list[str]
 
     def rows(self, position: int) -> list[list[object]]:
@@ -88,9 +90,14 @@ def check(history: History, log: str) -> int:
 def replay(history: History, log: str) -> Serial:
     writes = {write.name: write for write in history.writes}
     serial = Serial([], [], ["initial"])
-    for position, line in enumerate(log.splitlines()[SCHEMA_T:], 1):
+    fences = 0
+    for number, line in enumerate(log.splitlines()[SCHEMA_T:], 1):
         t, datoms = parse_transaction(line)
-        require(t == SCHEMA_T + position, f"gap in the log: {line}")
+        require(t == SCHEMA_T + number, f"gap in the log: {line}")
+        if FENCE.fullmatch(datoms):
+            fences += 1
+            continue
+        position = number - fences
         names = re.findall(r':entry/name "([^"]*)"', line)
         require(names and names == names[:1] * PARTS and names[0] in writes, f"not a whole transaction: {line}")
         write, register = writes[names[0]], serial.registers[-1]
@@ -100,8 +107,10 @@ def replay(history: History, log: str) -> Serial:
         counter = re.findall(r":state/counter (\d+) \d+ true", line)
         require(counter == [str(position)], f"evaluated against an old counter: {line}")
         serial.names.append(write.name)
-        serial.datoms.append(datoms)
+        serial.transactions.append((t, datoms))
         serial.registers.append(write.name if write.expected else register)
+    failed_swaps = [write for write in history.writes if write.expected and write.name not in serial.names]
+    require(fences <= len(failed_swaps), f"{fences} empty transactions for the failed swaps {failed_swaps}")
     return serial
 
 
@@ -121,7 +130,7 @@ def positions_of_write(write: Write, serial: Serial) -> list[float]:
         return [inf]
     index = serial.names.index(write.name)
     if write.report:
-        logged = (SCHEMA_T + index + 1, serial.datoms[index])
+        logged = serial.transactions[index]
         require(parse_transaction(write.report) == logged, f"the report differs from the log: {write}, {logged}")
     return [index + 0.5]
 

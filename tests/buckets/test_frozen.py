@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from bucket import Bucket, Healthy, Hold, bucket, finish
-from history import SCHEMA, History, Write
+from bucket import Bucket, Healthy, Hold, bucket, finish, next_line
+from history import SCHEMA, SCHEMA_T, History, Violation, Write, check
 from launcher import TIMEOUT_SECONDS
 from server import Request
 from test_workload import ask, check_store
@@ -63,6 +63,38 @@ def test_a_write_to_a_collected_position_is_not_acknowledged() -> None:
         assert hold.held and hold.held.status == 200, "the position was not free again"
         assert late.is_rejected
         assert check_store(store, history) == 1
+
+
+class Outage(Healthy):
+    """Fails the commits of the client named `frozen` until it is over."""
+
+    is_over = False
+
+    def choose(self, request: Request, number: int) -> str | None:
+        return "refused" if is_commit(request) and not self.is_over else super().choose(request, number)
+
+
+def test_a_swap_that_is_rejected_after_a_resend_leaves_a_fence() -> None:
+    outage = Outage()
+    with bucket(outage) as store:
+        history = create(store)
+        late = begin(history, "late", expected="initial")
+        process = store.start("frozen", "repl", "db")
+        assert process.stdin
+        process.stdin.write(late.text())
+        process.stdin.flush()
+        assert "cannot confirm a commit" in next_line(process)
+        commit(store, history, "first", expected="initial")
+        outage.is_over = True
+        late.is_rejected, late.end = "error CAS_FAILED" in finish(process)[1], time.monotonic()
+        assert late.is_rejected
+        commit(store, history, "second")
+        assert check_store(store, history) == 2
+        log = store.run("reader", "log", "db")
+    assert len(log.splitlines()) == SCHEMA_T + 3
+    history.writes.remove(late)
+    with pytest.raises(Violation, match=r"^1 empty transactions"):
+        check(history, log)
 
 
 @pytest.mark.full

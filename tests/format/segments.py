@@ -172,7 +172,7 @@ def read_header(data: Bytes) -> tuple[int, int, int]:
     if data.take(4) != b"ANSG":
         raise ValueError("this is no segment")
     version, kind, codec, _zero = data.number(1), data.number(1), data.number(1), data.number(1)
-    if version > {ROOT: 3, SCHEMA: 2}.get(kind, 1):
+    if version > {ROOT: 4, SCHEMA: 2}.get(kind, 1):
         raise ValueError(f"format {version} of segments is newer than this reader")
     _incarnation, _build, decoded, _stored = data.take(16), data.number(8), data.number(4), data.number(4)
     return kind, codec, decoded
@@ -190,6 +190,7 @@ def read_root(data: Bytes) -> Root:
     _options, parts = data.number(1), data.number(1)
     _previous, schema, statistics = data.take(32 * (parts & 1)), data.take(32), data.take(32)
     log, _client_ids, _words, trees = tree(parts & 2), tree(parts & 4), tree(parts & 8), []
+    _newer_client_ids = [tree(1) for _ in range(data.varint() if parts & 16 else 0)]
     for _ in range(data.varint()):
         for index in range(3):
             there = data.number(1)

@@ -18,7 +18,7 @@ from segments import Bytes, Value
 COMPATIBILITY = ROOT / "tests/compatibility"
 # The store whose segments the page shows.
 SHOWN = COMPATIBILITY / "vectors"
-FROZEN = [SHOWN, COMPATIBILITY / "symbols-by-code-point"]
+FROZEN = [SHOWN, COMPATIBILITY / "symbols-by-code-point", COMPATIBILITY / "id-levels"]
 FROZEN += sorted([*COMPATIBILITY.glob("format-*/*/store"), *COMPATIBILITY.glob("standalone-*")])
 VIEWS = ("log", "eavt", "eavt --history", "aevt --history", "avet --history")
 READS: dict[int, Callable[[Bytes], Iterable[Any]]] = {

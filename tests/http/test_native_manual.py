@@ -1,4 +1,4 @@
-"""Runs the curl examples of docs/http.md and README.md. In the output that they show, `…` matches anything."""
+"""Runs the curl examples of docs/http.md. In the output that they show, `…` matches anything."""
 
 import os
 import re
@@ -36,8 +36,3 @@ def test_the_manual_shows_what_curl_prints(server):
     assert len(pairs) >= 10
     check(pairs, server.web)
     assert server.web.request("DELETE", "/v1/databases/books").status == 200
-
-
-def test_the_readme_shows_what_curl_prints(server):
-    found = re.search(r"^    (curl .*?\n)    # (.*?\n)", (ROOT / "README.md").read_text(), re.DOTALL | re.MULTILINE)
-    check([(re.sub(r"http://[^/]+", "$URL", found[1]), found[2])], server.web)

@@ -94,9 +94,9 @@ class Servers:
     `env` is the environment of the servers and of the commands.
     """
 
-    def __init__(self, directory: Path, env: Variables = ENVIRONMENT) -> None:
+    def __init__(self, directory: Path, env: Variables = ENVIRONMENT, binary: str = ANNALS) -> None:
         directory.mkdir(parents=True, exist_ok=True)
-        self.directory, self.env = directory, dict(env)
+        self.directory, self.env, self.binary = directory, dict(env), binary
         self.profile, self.ca = directory / "profile.toml", directory / "pki/ca.pem"
         self.processes: dict[str, Process] = {}
         self.addresses: dict[str, str] = {}  # Of the members of a cluster: node-1, peer-1 and so on.
@@ -112,7 +112,7 @@ class Servers:
         """Starts `annals dev`, and returns its banner."""
         defaults = {"--data": str(self.directory), "--listen": "127.0.0.1:0"}
         added = [f"{flag}={value}" for flag, value in defaults.items() if flag not in flags]
-        return self.spawn(name, ANNALS, "dev", *added, *flags).await_line("Press Ctrl-C")
+        return self.spawn(name, self.binary, "dev", *added, *flags).await_line("Press Ctrl-C")
 
     def start_cluster(self, nodes: int, peers: int, settings: Callable[[str], str] = lambda _: "") -> None:
         """Starts transactors and peer servers. `settings` returns further TOML lines for the member of that name."""
@@ -139,7 +139,7 @@ class Servers:
         stopped = [name for name in self.addresses if name not in self.processes]
         for name in stopped:
             role = "transactor" if name.startswith("node") else "peer-server"
-            self.spawn(name, ANNALS, role, "--config", f"{name}.toml", "--stop-with-input")
+            self.spawn(name, self.binary, role, "--config", f"{name}.toml", "--stop-with-input")
         for name in stopped:
             self.processes[name].await_line("ready at ")
 
@@ -162,7 +162,7 @@ class Servers:
     def run(self, *arguments: str | Path, input: str = "", **variables: str) -> subprocess.CompletedProcess[bytes]:
         """Runs a command with the profile of these servers."""
         env = self.env | {"ANNALS_PROFILE": str(self.profile)} | variables
-        return run(ANNALS, *arguments, input=input, env=env, cwd=self.directory)
+        return run(self.binary, *arguments, input=input, env=env, cwd=self.directory)
 
     def annals(self, *arguments: str | Path, input: str = "", **variables: str) -> str:
         """The standard output of a command that must succeed."""

@@ -54,7 +54,7 @@ run_step() { # NAME
     [ $result = FAILED ] || ! grep -q '^SKIPPED ' "$log" || result="ok, with skips"
     echo "$1 $times $result" >>"$logs/times"
     # These steps depend on more than the inputs, so they are always repeated.
-    if [[ $result = ok && ! $1 =~ ^(.*build|tools|advisories|external-data)$ && $(inputs "$1" "$(snapshot)") = "$before" ]]; then
+    if [[ $result = ok && ! $1 =~ ^(.*build|tools|advisories|external-data|kubelet)$ && $(inputs "$1" "$(snapshot)") = "$before" ]]; then
         cp "$log" "$record.log" && echo "$1 $times $result" >"$record.times" && echo "$before" >"$record.inputs"
     fi
     # One write, so that the outputs of concurrent steps do not mix.

@@ -130,8 +130,19 @@ step_single-crates() { # `cargo test -p CRATE` has only the features that this c
 step_doctests() { libtest --workspace --doc; }
 step_documentation() { RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked; }
 step_kubernetes() { tests/deploy/run test_kubernetes.py --junitxml "$PWD/$logs/kubernetes.xml"; }
+step_kubelet() { tests/deploy/end-to-end; }
 step_tracing() { tests/tracing/run; }
 step_buckets-full() { tests/buckets/run full; }
+
+step_counts() { # the recorded counts are those of one profile, so this has a build of its own
+    if ! type valgrind go openssl || ! tests/bench/opponents/postgres programs; then
+        echo "SKIPPED the instruction counts: install Valgrind, Go, openssl and the PostgreSQL server"
+        return 0
+    fi
+    cargo build --locked --profile perf -p annals --bin annals &&
+        ANNALS=$PWD/target/perf/annals tests/bench/oltp/run counts -systems annals -check &&
+        echo "test result: 1 passed; 0 failed"
+}
 
 step_advisories() {
     require cargo-deny || return 0
@@ -148,7 +159,7 @@ prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
         cluster-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
-        simulation | wasm | api | features | single-crates | doctests | documentation | advisories) ;;
+        simulation | wasm | api | features | single-crates | doctests | documentation | advisories | kubelet | counts) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
 }
@@ -169,7 +180,7 @@ irrelevant() { # STEP: a regular expression for the start of the paths whose con
         client-lints | clients) echo "$console|$chart|$notes" ;;
         python-lints) echo "$datomic|$others|$console|$notes" ;;
         http | http-full) echo "$python|$others|$console|$chart|$notes" ;;
-        deployment | kubernetes) echo "$libraries|$console|$notes" ;;
+        deployment | kubernetes | kubelet) echo "$libraries|$console|$notes" ;;
         *) echo '$' ;; # no path is empty
     esac
 }

@@ -14,6 +14,7 @@ pub(crate) mod testing;
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_db::segment::Base;
 use annals_db::{Incarnation, Limits, Options};
 use annals_edn::{Code, Error};
 use annals_store::Collected;
@@ -155,6 +156,12 @@ pub trait Engine: Send + Sync + 'static {
         self.evaluate(value, request, now_ms)
     }
 
+    /// Reads the segments that the evaluation of a request would, and has no other effect.
+    #[doc(hidden)]
+    fn rehearse(&self, value: &Self::Value, request: &Request, author: Option<&Author>, now_ms: i64) {
+        let _ = (value, request, author, now_ms);
+    }
+
     /// The principal that is recorded on transaction `t`, if any.
     ///
     /// # Errors
@@ -229,6 +236,19 @@ pub trait Engine: Send + Sync + 'static {
     fn rebase(&self, value: &Self::Value, root: &RootRef, name: &str) -> Result<Self::Value, Error> {
         let _ = (value, root, name);
         Err(Error::new(Code::Unsupported, "this engine does not build indexes"))
+    }
+
+    /// Fetches what readers of `old` will need from `new`, which is its rebased value. Blocks for a bounded time.
+    #[doc(hidden)]
+    fn carry_over(&self, old: &Self::Value, new: &Self::Value) {
+        let _ = (old, new);
+    }
+
+    /// The root of `value`, unless it may have excised data.
+    #[doc(hidden)]
+    fn root_to_warm(&self, value: &Self::Value) -> Option<Base> {
+        let _ = value;
+        None
     }
 
     /// Opens the database `name` at a published root, on a member that has no value to rebase. May block.

@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 mod collector_state;
+mod hot_lists;
 pub(crate) mod index_jobs;
 pub(crate) mod member_calls;
 
@@ -26,6 +27,7 @@ use crate::replica::Replica;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::subscribers::Subscribers;
 use access::Enforcement;
+use hot_lists::HotLists;
 use index_jobs::IndexJobs;
 use member_calls::{GrpcCalls, MemberCalls};
 
@@ -43,6 +45,7 @@ pub struct GroupMember<E: Engine> {
     store: Arc<dyn SegmentStore>,
     enforcement: Arc<Enforcement>,
     conditions: Arc<OnceLock<Conditions>>,
+    hot_lists: Arc<HotLists>,
 }
 
 /// The components of a member.
@@ -83,6 +86,7 @@ impl<E: Engine> Clone for GroupMember<E> {
             store: Arc::clone(&self.store),
             enforcement: Arc::clone(&self.enforcement),
             conditions: Arc::clone(&self.conditions),
+            hot_lists: Arc::clone(&self.hot_lists),
         }
     }
 }
@@ -98,8 +102,8 @@ impl<E: Engine> GroupMember<E> {
     /// Like [`GroupMember::new`], with a custom transport for calls to other members.
     pub(crate) fn with_calls(parts: Parts<E>, calls: Arc<dyn MemberCalls>) -> Self {
         let store = store_of(&parts.engine);
-        let (jobs, enforcement, conditions) = Default::default();
-        Self { inner: Arc::new(parts), jobs, calls, store, enforcement, conditions }
+        let (jobs, enforcement, conditions, hot_lists) = Default::default();
+        Self { inner: Arc::new(parts), jobs, calls, store, enforcement, conditions, hot_lists }
     }
 
     /// The components of this member.
@@ -116,6 +120,11 @@ impl<E: Engine> GroupMember<E> {
     /// The conditions of the process, once it has a listener.
     pub(crate) fn conditions(&self) -> &OnceLock<Conditions> {
         &self.conditions
+    }
+
+    /// The hot leaves that servers have reported.
+    pub(crate) fn hot_lists(&self) -> &HotLists {
+        &self.hot_lists
     }
 
     /// The client for requests to other members.

@@ -8,6 +8,7 @@ pub mod process;
 mod readiness;
 pub(crate) mod recovery;
 mod reserve;
+mod warming;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl<E: Engine> Node<E> {
         &self.group
     }
 
-    /// Lets a peer server in this process, whose certificate is in `identity`, commit without a connection.
+    /// Lets a peer server in this process, whose certificate is in `identity`, commit and follow without a connection.
     ///
     /// # Errors
     /// The certificate does not permit that.
@@ -253,6 +254,7 @@ fn begin<E: Engine>(
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));
     tasks.spawn("garbage collector", collector::run(group.clone()));
+    tasks.spawn("cache warming", warming::run(group.clone(), ready_rx.clone()));
     (tasks, ready_rx, expelled_rx)
 }
 

@@ -19,8 +19,7 @@ mod memory_log;
 pub(crate) mod metrics;
 mod participation;
 pub(crate) mod relocation;
-#[cfg(test)]
-mod seeded_runtime;
+mod runtime;
 mod server;
 mod start;
 mod state_machine;

@@ -17,7 +17,7 @@ mod usage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use annals_db::Incarnation;
+use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_transport::TraceParent;
 use annals_wire::db::incarnation_to_wire;
@@ -53,7 +53,7 @@ struct Inner<E: Engine> {
     adopted: BTreeMap<Incarnation, RootRef>,
     /// The roots of the two latest snapshots, because the newer one may not be durable yet.
     snapshots: [Vec<RootHash>; 2],
-    /// The roots published since the collector last took them.
+    /// The roots published since the collector last took them, including the first roots of restored databases.
     published: Vec<RootHash>,
     /// The databases whose latest root is not adopted.
     unadopted: BTreeSet<Incarnation>,
@@ -255,7 +255,13 @@ impl<E: Engine> Replica<E> {
             let opened = self.engine.begin_at(incarnation, slot.options, &root, &slot.name);
             (opened, root.covers_t, root.lineage)
         } else {
-            (self.engine.rebase(&before.value, &root, &slot.name), before.t, before.lineage)
+            let rebased = self.engine.rebase(&before.value, &root, &slot.name);
+            let warm = rebased.inspect(|value| self.engine.carry_over(&before.value, value));
+            // That takes a while, so most of what was committed meanwhile is applied without the lock.
+            let tip = slot.tip();
+            let caught_up =
+                warm.and_then(|value| self.catch_up(&slot, value, (before.t, before.lineage), &tip));
+            (caught_up, tip.t, tip.lineage)
         };
         let mut inner = self.lock();
         let is_adopted = inner.adopted.get(&incarnation).is_some_and(|adopted| adopted.number >= root.number);
@@ -263,18 +269,8 @@ impl<E: Engine> Replica<E> {
             // A concurrent call already adopted it or a newer root, or the database was deleted. No error matters then.
             return Ok(());
         }
-        let (mut value, mut tip) = (opened?, slot.tip());
-        let missed = slot.ring().read(t, lineage, (tip.t, tip.lineage), usize::MAX);
-        let Read::Frames(missed) = missed else {
-            return Err(Error::new(
-                Code::Internal,
-                "the feed buffer is missing transactions that no root covers",
-            ));
-        };
-        for frame in missed {
-            value = self.engine.apply(&value, &frame.body)?;
-        }
-        tip.value = value;
+        let mut tip = slot.tip();
+        tip.value = self.catch_up(&slot, opened?, (t, lineage), &tip)?;
         slot.begin_line(tip);
         slot.strand(false);
         self.cover(&mut inner, &slot, root.covers_t);
@@ -287,6 +283,24 @@ impl<E: Engine> Replica<E> {
         // The database may now be readable, or in the class of another scheduler.
         self.committed.moved([incarnation]);
         Ok(())
+    }
+
+    /// Advances `value` from its position to that of `tip`.
+    fn catch_up(
+        &self,
+        slot: &DatabaseSlot<E>,
+        value: E::Value,
+        (t, lineage): (u64, Lineage),
+        tip: &Tip<E::Value>,
+    ) -> Result<E::Value, Error> {
+        let missed = slot.ring().read(t, lineage, (tip.t, tip.lineage), usize::MAX);
+        let Read::Frames(missed) = missed else {
+            return Err(Error::new(
+                Code::Internal,
+                "the feed buffer is missing transactions that no root covers",
+            ));
+        };
+        missed.iter().try_fold(value, |value, frame| self.engine.apply(&value, &frame.body))
     }
 
     /// Each database with the size of its transactions that the adopted root does not cover, largest first. O(frames).
@@ -433,6 +447,7 @@ impl<E: Engine> Replica<E> {
             Some(root) => self.open_with_retries(incarnation, options, root)?,
             None => Some(self.engine.empty(incarnation, options)),
         };
+        inner.published.extend(root.map(|root| root.hash));
         let stranded = value.is_none();
         let value = value.unwrap_or_else(|| self.engine.empty(incarnation, options));
         let tip =

@@ -12,10 +12,13 @@ mod segments;
 mod stream;
 mod transact;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Error;
 use annals_transactions::catalog::incarnation_of;
+use annals_transport::auth::CLUSTER_VERSION;
+use annals_transport::internal::{LocalFeed, with_local_feed};
 use annals_transport::process::memory::{RequestMemory, reserving};
 use annals_transport::server::LocalTransactions;
 use annals_transport::{Caller, Handle, Routes, TlsIdentity};
@@ -31,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
 use crate::engine::Engine;
+use crate::feed::subscribe;
 use crate::group::GroupMember;
 use crate::intake::MAX_REQUEST_BYTES;
 use crate::raft::RaftServer;
@@ -72,14 +76,21 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
     routes.add_service(activity).add_service(access).add_service(segments).add_service(feed)
 }
 
-/// The `Transact` method of the member that `server` serves, for the holder of `identity` in the same process.
+/// The `Transact` method and the feed of the member that `server` serves, for the holder of `identity` in the same process.
+/// The feed does not pass through the middleware.
 pub(crate) fn local_transactions<E: Engine>(
     group: &GroupMember<E>,
     server: &Handle,
     identity: &TlsIdentity,
 ) -> Result<LocalTransactions, Error> {
-    let service = transact::Service::new(group.clone(), server.readiness().draining());
-    LocalTransactions::new(server, service, identity)
+    let (group, draining) = (group.clone(), server.readiness().draining());
+    let transactions =
+        LocalTransactions::new(server, transact::Service::new(group.clone(), draining.clone()), identity)?;
+    let feed: LocalFeed = Arc::new(move |requests| match draining.is_cancelled() {
+        true => Box::pin(std::future::ready(Err(subscribe::shutting_down()))),
+        false => Box::pin(subscribe::start(group.clone(), draining.clone(), CLUSTER_VERSION, requests)),
+    });
+    Ok(with_local_feed(transactions, feed))
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

@@ -24,6 +24,7 @@ pub mod restore_all;
 mod run;
 pub mod source;
 pub mod standalone;
+pub mod upload;
 pub mod verify;
 
 use std::time::Duration;

@@ -1,14 +1,15 @@
 //! Reads data files and spreadsheets as entities.
 //!
 //! This crate decodes bytes to text, splits text into records, infers the meaning of each column from all records, and
-//! converts each record to an entity map. It opens no files and contacts no server; its callers (`annals import`,
-//! `annals export`) do. It holds the text of one file, and time and memory are linear in its size. Errors name the
-//! line, the value and the flag that resolves the problem.
+//! converts each record to an entity map. It opens only temporary files and contacts no server; its callers
+//! (`annals import`, `annals export`) do. Time is linear in the size of a file, and a large text is kept on disk. Errors
+//! name the line, the value and the flag that resolves the problem.
 //!
 //! The layers, from lowest to highest. A module imports only from those before it, which the `tidy` test enforces.
 //!
 //! | Modules | Role |
 //! |---|---|
+//! | [`spool`] | Bytes and text that are kept in a temporary file if they are large |
 //! | [`messages`], [`record`] | Errors; the records that every source produces |
 //! | [`spelling`], [`reading`] | Numbers, dates and booleans as people write them; the options for reading a file |
 //! | [`text`], [`json`], [`cell`] | Decoding of bytes, of JSON values, and of strings that a cell would misread |
@@ -30,6 +31,7 @@ pub mod schema;
 mod sheet;
 pub mod source;
 pub mod spelling;
+mod spool;
 pub mod text;
 mod workbook;
 
@@ -43,6 +45,31 @@ pub use source::Source;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::plan::converter::Converter;
+    pub use crate::spool::{Content, Spool};
+    use crate::{Reading, Source};
+
+    /// [`Source::read`] for content that need not be in memory.
+    ///
+    /// # Errors
+    /// As [`Source::read`].
+    pub fn read_source(
+        name: &std::path::Path,
+        content: Content,
+        reading: &Reading,
+    ) -> Result<Source, annals_edn::Error> {
+        Source::of_content(name, content, reading)
+    }
+
+    /// The text that [`decode`](crate::text::decode) returns, for content that need not be in memory.
+    ///
+    /// # Errors
+    /// As [`decode`](crate::text::decode).
+    pub fn decoded(
+        content: Content,
+        label: Option<&str>,
+    ) -> Result<impl std::ops::Deref<Target = str> + use<>, annals_edn::Error> {
+        crate::text::decode_content(content, label).map(|decoded| decoded.text)
+    }
 
     /// The declarations in the file of `plan` whose attributes the database has.
     #[must_use]

@@ -9,11 +9,11 @@ mod document;
 mod layout;
 mod lines;
 mod pieces;
+mod positions;
 mod remainder;
 mod table;
 mod unsupported;
 
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,10 +25,12 @@ use crate::names::is_called;
 pub use crate::reading::{Format, Quotes, Reading};
 pub use crate::record::{Datum, Record};
 use crate::sheet::Sheet;
-use crate::text::{Decoded, decode};
+use crate::spool::{Content, Text};
+use crate::text::{DecodedContent, decode_content};
 use crate::{json, workbook};
 use cells::Cell;
 use lines::Lines;
+use positions::{PositionWriter, Positions};
 use table::Table;
 
 /// The records of one file.
@@ -39,8 +41,8 @@ pub struct Source {
     pub encoding: &'static str,
     /// true if the encoding was guessed from the content alone
     pub encoding_guessed: bool,
-    text: String,
-    pieces: Vec<Range<usize>>,
+    text: Text,
+    pieces: Positions,
     table: Option<Table>,
     nulls: Vec<String>,
     sheet: Option<Sheet>,
@@ -53,6 +55,10 @@ impl Source {
     /// # Errors
     /// `INVALID_ARGUMENT` for an unsupported or malformed file, and for one that can be read in two ways.
     pub fn read(name: &Path, bytes: Vec<u8>, reading: &Reading) -> Result<Source, Error> {
+        Source::of_content(name, bytes.into(), reading)
+    }
+
+    pub(crate) fn of_content(name: &Path, bytes: Content, reading: &Reading) -> Result<Source, Error> {
         if let Some(sheet) = workbook::read(&bytes, reading)? {
             check_options(Format::Csv, reading)?;
             return Source::of_sheet(sheet, reading);
@@ -61,7 +67,8 @@ impl Source {
             return Err(malformed("the file is not a workbook and has no sheets").hint("omit --sheet"));
         }
         let has_mark = bytes.starts_with("\u{feff}".as_bytes());
-        let Decoded { mut text, encoding, guessed } = decode(bytes, reading.encoding.as_deref())?;
+        let DecodedContent { mut text, encoding, guessed } =
+            decode_content(bytes, reading.encoding.as_deref())?;
         remove_fence(&mut text);
         if reading.format.is_none() && is_markup(&text) {
             return Err(malformed("the file is HTML or XML, which cannot be imported").hint(
@@ -95,7 +102,7 @@ impl Source {
             format: Format::Csv,
             encoding: "UTF-8",
             encoding_guessed: false,
-            text,
+            text: text.into(),
             pieces,
             table: Some(table),
             nulls: reading.nulls,
@@ -194,26 +201,26 @@ impl Source {
     /// True if there are no record positions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.pieces.is_empty()
+        self.len() == 0
     }
 
     /// The text of record `at`, counted from 0.
     #[must_use]
     pub fn piece(&self, at: usize) -> &str {
-        &self.text[self.pieces[at].clone()]
+        &self.text[self.pieces.get(at)]
     }
 
     /// The line, or the row of a sheet, that record `at` begins in, counted from 1. Reads the text up to there.
     #[must_use]
     pub fn line(&self, at: usize) -> usize {
         let rows = self.sheet.as_ref().map(|sheet| sheet.rows.as_slice());
-        Lines { text: &self.text, rows }.at(self.pieces[at].start)
+        Lines { text: &self.text, rows }.at(self.pieces.get(at).start)
     }
 
     /// The line and the column of byte `offset` of record `at`, counted from 1. Reads the text up to there.
     #[must_use]
     pub fn place(&self, at: usize, offset: usize) -> (usize, usize) {
-        let start = self.pieces[at].start;
+        let start = self.pieces.get(at).start;
         let before = self.text.get(..start + offset).unwrap_or(&self.text[..start]);
         let line_start = before.rfind('\n').map_or(0, |end| end + 1);
         (1 + before.matches('\n').count(), 1 + before[line_start..].chars().count())
@@ -311,25 +318,26 @@ fn find_maps(
     format: Format,
     reading: &Reading,
     notes: &mut Vec<String>,
-) -> Result<Vec<Range<usize>>, Error> {
+) -> Result<Positions, Error> {
     let is_array = text.trim_start().starts_with('[');
     let is_by_lines = match format {
         Format::Edn => pieces::is_edn_by_lines(text),
         Format::Ndjson => !is_array,
         _ => pieces::is_json_by_lines(text),
     };
-    let mut found = Vec::new();
+    let mut found = PositionWriter::default();
     if is_by_lines {
-        found = pieces::lines(text);
+        pieces::lines(text).for_each(|line| found.push(line));
     } else if !pieces::maps(text, format == Format::Edn, |piece| found.push(piece)) {
         return Err(malformed("the file ends before its closing ']', so it may be truncated")
             .hint("copy it again, or add the ']' to import the records that it has"));
     }
+    let found = found.finish()?;
     if let Some(path) = &reading.records {
-        return document::select(text, &found, path, notes);
+        return Positions::of(document::select(text, &Vec::from_iter(found.iter()), path, notes)?);
     }
-    let mut filled = found.iter().filter(|piece| !text[(*piece).clone()].trim().is_empty());
-    if let (Format::Json, false, Some(only), None) = (format, is_array, filled.next(), filled.next()) {
+    let filled = found.iter().filter(|piece| !text[piece.clone()].trim().is_empty());
+    if let (Format::Json, false, [only]) = (format, is_array, &Vec::from_iter(filled.take(2))[..]) {
         document::check_is_record(text, only.clone())?;
     }
     Ok(found)
@@ -346,13 +354,12 @@ fn check_options(format: Format, reading: &Reading) -> Result<(), Error> {
 }
 
 /// Removes the fences of a Markdown code block around the text. Line numbers stay the same.
-fn remove_fence(text: &mut String) {
+fn remove_fence(text: &mut Text) {
     const FENCE: &str = "```";
     let end = text.trim_end();
-    let first = end.find('\n').filter(|_| end.starts_with(FENCE) && end.ends_with(FENCE));
-    if let Some(first) = first {
-        text.truncate(end.len() - FENCE.len());
-        text.drain(..first);
+    let is_fenced = end.starts_with(FENCE) && end.ends_with(FENCE);
+    if is_fenced && let Some(first) = end.find('\n') {
+        text.narrow(first..end.len() - FENCE.len());
     }
 }
 

@@ -2,7 +2,9 @@
 
 use annals_edn::{Code, Error};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+
+use crate::spool::{Content, Spool, Text};
 
 const CONVERT_UTF_32: &str = "convert it with 'iconv -f UTF-32 -t UTF-8'";
 /// What to do with a SQL dump.
@@ -46,6 +48,8 @@ const ALIASES: [(&str, &str); 14] = [
 
 /// The number of bytes that are examined for zeros.
 const SAMPLE: usize = 1024;
+/// The size of the parts in which a text is converted or examined.
+const PART_BYTES: usize = 64 << 10;
 
 // The bytes of windows-1252 that occur in units such as `°C`, `m²`, `cm³` and `µg`.
 const DEGREE: u8 = 0xb0;
@@ -63,11 +67,23 @@ pub struct Decoded {
     pub guessed: bool,
 }
 
+/// A [`Decoded`] whose text need not be in memory.
+pub(crate) struct DecodedContent {
+    pub text: Text,
+    pub encoding: &'static str,
+    pub guessed: bool,
+}
+
 /// Decodes by the byte order mark, or else as `label` specifies, or else by detection.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` for an unknown or ambiguous encoding, for invalid bytes, and for a file that is not text.
 pub fn decode(bytes: Vec<u8>, label: Option<&str>) -> Result<Decoded, Error> {
+    let DecodedContent { text, encoding, guessed } = decode_content(bytes.into(), label)?;
+    Ok(Decoded { text: (*text).to_owned(), encoding, guessed })
+}
+
+pub(crate) fn decode_content(bytes: Content, label: Option<&str>) -> Result<DecodedContent, Error> {
     if let Some((_, what, hint)) = UNSUPPORTED.iter().find(|(signature, ..)| bytes.starts_with(signature)) {
         let message = format!("the file is {what}, which is not supported");
         return Err(Error::new(Code::InvalidArgument, message).hint(*hint));
@@ -76,7 +92,7 @@ pub fn decode(bytes: Vec<u8>, label: Option<&str>) -> Result<Decoded, Error> {
     // The mark is reliable, whereas the label may have been meant for another file of the same command.
     let marked = Encoding::for_bom(&bytes).map(|(encoding, _)| encoding);
     if let Some(encoding) = marked.or(named).or_else(|| utf16_without_mark(&bytes)) {
-        return decode_as(&bytes, encoding, false);
+        return decode_as(bytes, encoding, false);
     }
     if bytes.iter().take(SAMPLE).take_while(|byte| **byte != b'\n').any(|byte| *byte == 0) {
         return Err(Error::new(
@@ -85,9 +101,9 @@ pub fn decode(bytes: Vec<u8>, label: Option<&str>) -> Result<Decoded, Error> {
         )
         .hint("if it is text, specify its encoding with --encoding; UTF-32 must be converted first"));
     }
-    match String::from_utf8(bytes) {
-        Ok(text) => Ok(Decoded { text, encoding: UTF_8.name(), guessed: false }),
-        Err(error) => from_code_page(&error.into_bytes()),
+    match Text::of(bytes) {
+        Ok(text) => Ok(DecodedContent { text, encoding: UTF_8.name(), guessed: false }),
+        Err(bytes) => from_code_page(bytes),
     }
 }
 
@@ -101,13 +117,31 @@ fn encoding_named(label: &str) -> Result<&'static Encoding, Error> {
     })
 }
 
-fn decode_as(bytes: &[u8], encoding: &'static Encoding, guessed: bool) -> Result<Decoded, Error> {
-    let (text, has_errors) = encoding.decode_with_bom_removal(bytes);
-    if has_errors {
+fn decode_as(bytes: Content, encoding: &'static Encoding, guessed: bool) -> Result<DecodedContent, Error> {
+    let converted = if encoding == UTF_8 { Some(bytes) } else { to_utf8(&bytes, encoding)? };
+    let Some(mut text) = converted.and_then(|converted| Text::of(converted).ok()) else {
         let message = format!("the file is not valid {}", encoding.name());
         return Err(Error::new(Code::InvalidArgument, message).hint("specify its encoding with --encoding"));
+    };
+    if text.starts_with('\u{feff}') && [UTF_8, UTF_16LE, UTF_16BE].contains(&encoding) {
+        text.narrow('\u{feff}'.len_utf8()..text.len());
     }
-    Ok(Decoded { text: text.into_owned(), encoding: encoding.name(), guessed })
+    Ok(DecodedContent { text, encoding: encoding.name(), guessed })
+}
+
+/// Returns `None` if the bytes are not valid.
+fn to_utf8(mut bytes: &[u8], encoding: &'static Encoding) -> Result<Option<Content>, Error> {
+    let (mut decoder, mut converted) = (encoding.new_decoder_without_bom_handling(), Spool::default());
+    let mut part = vec![0; PART_BYTES];
+    loop {
+        let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, &mut part, true);
+        converted.push(&part[..written]);
+        match result {
+            DecoderResult::InputEmpty => return converted.finish().map(Some),
+            DecoderResult::OutputFull => bytes = &bytes[read..],
+            DecoderResult::Malformed(..) => return Ok(None),
+        }
+    }
 }
 
 /// Most text begins with characters below 256, for which every other byte of UTF-16 is zero.
@@ -124,7 +158,7 @@ fn utf16_without_mark(bytes: &[u8]) -> Option<&'static Encoding> {
 }
 
 /// Decodes text that is not valid UTF-8. Text that is mostly valid is rejected: a code page would corrupt all of it.
-fn from_code_page(bytes: &[u8]) -> Result<Decoded, Error> {
+fn from_code_page(bytes: Content) -> Result<DecodedContent, Error> {
     let (mut letters, mut strays, mut at, mut first) = (0, 0, 0, 0);
     for chunk in bytes.utf8_chunks() {
         letters += chunk.valid().chars().filter(|c| !c.is_ascii()).count();
@@ -141,8 +175,8 @@ fn from_code_page(bytes: &[u8]) -> Result<Decoded, Error> {
         return Err(Error::new(Code::InvalidArgument, message)
             .hint("correct the character there, or specify the encoding of the whole file with --encoding"));
     }
-    let encoding = detect(bytes);
-    check_symbols(bytes, encoding)?;
+    let encoding = detect(&bytes);
+    check_symbols(&bytes, encoding)?;
     decode_as(bytes, encoding, true)
 }
 
@@ -153,20 +187,32 @@ fn is_symbol(byte: u8) -> bool {
 
 /// Detects a code page from the words of a text. The detector scores letters, so symbols outside words are hidden from
 /// it: it would take each `£` as evidence for the `Ł` of windows-1250. Without evidence it returns windows-1252.
-fn detect(bytes: &[u8]) -> &'static Encoding {
-    let mut words = bytes.to_vec();
-    for word in words.split_mut(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic()) {
-        let is_unit = matches!(&*word, [DEGREE | MICRO, rest @ ..] | [rest @ .., b'm', SQUARED | CUBED] if rest.is_ascii());
-        if is_unit || word.iter().all(|byte| is_symbol(*byte) && *byte == word[0]) {
-            word.fill(b' ');
-        }
-    }
+fn detect(mut bytes: &[u8]) -> &'static Encoding {
+    let ends_word = |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphabetic();
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-    detector.feed(&words, true);
+    let (mut words, mut has_run) = (Vec::new(), false);
+    while !bytes.is_empty() {
+        let end = bytes.iter().skip(PART_BYTES).position(ends_word).map_or(bytes.len(), |at| PART_BYTES + at);
+        // A run may begin in the previous part.
+        words.drain(..words.len().saturating_sub(2));
+        let start = words.len();
+        words.extend_from_slice(&bytes[..end]);
+        words[start..].split_mut(ends_word).for_each(hide_symbols);
+        bytes = &bytes[end..];
+        detector.feed(&words[start..], bytes.is_empty());
+        has_run |= words.windows(3).any(|three| three.iter().filter(|byte| !byte.is_ascii()).count() > 1);
+    }
     let guess = detector.guess(None, Utf8Detection::Deny);
     // A symbol and the letter after it also form an East Asian character, but such text has runs of non-ASCII bytes.
-    let has_run = words.windows(3).any(|three| three.iter().filter(|byte| !byte.is_ascii()).count() > 1);
     if guess.is_single_byte() || has_run { guess } else { WINDOWS_1252 }
+}
+
+fn hide_symbols(word: &mut [u8]) {
+    let is_unit =
+        matches!(&*word, [DEGREE | MICRO, rest @ ..] | [rest @ .., b'm', SQUARED | CUBED] if rest.is_ascii());
+    if is_unit || word.iter().all(|byte| is_symbol(*byte) && *byte == word[0]) {
+        word.fill(b' ');
+    }
 }
 
 /// Fails if the words of a text suggest `encoding`, but that would turn the `£` of an amount into a letter.
@@ -205,6 +251,20 @@ mod tests {
         assert_eq!(text(&utf16(&marked, u16::to_le_bytes)), (plain.into(), "UTF-16LE", false));
         assert_eq!(text(&utf16(&marked, u16::to_be_bytes)), (plain.into(), "UTF-16BE", false));
         assert_eq!(text(&utf16(plain, u16::to_le_bytes)), (plain.into(), "UTF-16LE", false));
+    }
+
+    #[test]
+    fn a_text_of_many_parts_is_decoded_like_a_short_one() {
+        let cases = [
+            (encoding_rs::WINDOWS_1250, "Łukasz,Łódź\nMałgorzata Ł.,Wrocław\n"),
+            (encoding_rs::SHIFT_JIS, "アイス,1\nカタカナ,2\n"),
+            (WINDOWS_1252, "café,£1,5µg\n"),
+        ];
+        for (encoding, rows) in cases {
+            let file = format!("{}{}", "a,b\n".repeat(PART_BYTES / 3), rows.repeat(PART_BYTES / 8));
+            assert!(text(&encoding.encode(&file).0) == (file.clone(), encoding.name(), true), "{encoding:?}");
+            assert!(text(&utf16(&format!("\u{feff}{file}"), u16::to_be_bytes)).0 == file);
+        }
     }
 
     #[test]

@@ -27,6 +27,7 @@ use crate::session_basis::{Basis, SessionBasis};
 use crate::trace_context::traced;
 use crate::unknown_outcomes::screen;
 use crate::warnings::{LoggedWarnings, WarningOptions};
+use crate::whole_results::WholeResults;
 use crate::with::With;
 
 /// The timeout of a call for which the caller specifies none.
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) transactors: Pool,
     pub(crate) basis: SessionBasis,
     pub(crate) idle_results: IdleResults,
+    pub(crate) whole_results: WholeResults,
     pub(crate) logged_warnings: LoggedWarnings,
 }
 
@@ -133,8 +135,9 @@ impl Client {
     }
 
     fn of_pools(peers: Pool, transactors: Pool) -> Client {
-        let (basis, idle_results, logged_warnings, warnings) = Default::default();
-        let shared = Arc::new(Shared { peers, transactors, basis, idle_results, logged_warnings });
+        let (basis, idle_results, whole_results, logged_warnings, warnings) = Default::default();
+        let shared =
+            Arc::new(Shared { peers, transactors, basis, idle_results, whole_results, logged_warnings });
         Client { shared, level: ReadLevel::default(), required: None, transaction: None, warnings }
     }
 

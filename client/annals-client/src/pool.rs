@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status};
 use crate::Result;
 use crate::connections::{Connections, Lease, Link, Target};
 use crate::routes::{Claim, Policy, Purpose, RouteId};
+use crate::transfers::Transfers;
 use crate::unknown_outcomes::UnknownOutcomes;
 
 /// The backoff between rounds over all endpoints.
@@ -41,6 +42,7 @@ pub struct Pool {
     kind: &'static str,
     endpoints: Vec<String>,
     connections: Connections,
+    pub(crate) transfers: Transfers,
     has_certificate: bool,
     /// Whether the only endpoint is in this process and has no cluster.
     pub(crate) is_standalone: bool,
@@ -79,11 +81,13 @@ impl Pool {
     #[must_use]
     pub fn new(kind: &'static str, endpoints: Vec<String>, identity: TlsIdentity) -> Pool {
         let has_certificate = identity.facts().is_some();
+        let transfers = Transfers::over_network(identity.clone());
         let connections = Connections::new(Target::Network(identity), endpoints.clone());
         Pool {
             kind,
             endpoints,
             connections,
+            transfers,
             has_certificate,
             is_standalone: false,
             bearer: None,
@@ -96,8 +100,9 @@ impl Pool {
     /// Creates a pool of one server in this process. Its calls need no credential, like those with a certificate.
     pub(crate) fn in_process(pipe: Pipe, is_standalone: bool) -> Pool {
         let pool = Pool::new("peer", vec!["this process".to_owned()], TlsIdentity::none());
+        let transfers = Transfers::in_process(pipe.clone());
         let connections = Connections::new(Target::InProcess(pipe), pool.endpoints.clone());
-        Pool { connections, has_certificate: true, is_standalone, ..pool }
+        Pool { connections, transfers, has_certificate: true, is_standalone, ..pool }
     }
 
     /// Sets the credential that [`Pool::authorized`] adds to requests.
@@ -334,6 +339,11 @@ impl<'a> Attempts<'a> {
     /// The current route.
     pub(crate) fn at(&self) -> RouteId {
         self.at
+    }
+
+    /// Whether the route that [`Attempts::connect`] has used leads to a balancer of requests.
+    pub(crate) fn is_at_balancer(&self) -> bool {
+        self.pool.connections.with_routes(|routes| routes.is_balancer(self.at, Instant::now()))
     }
 
     /// Fails over if `status` is transient; see [`Attempts::elsewhere`].

@@ -20,6 +20,7 @@ use crate::pool::GRACE;
 use crate::routes::RouteId;
 use crate::trace_context::traced;
 use crate::warnings::{Warning, of_header};
+use crate::whole_results::WholeResults;
 
 /// How long an event is awaited after the deadline. It may already be on its way.
 const LATE_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -237,8 +238,9 @@ impl Results {
             let link = attempts.connect(&mut self.lease, Duration::MAX).await?;
             let mut head = client.shared.peers.authorized(traced(()))?;
             head.set_timeout(attempts.left() + GRACE);
+            let whole_results = attempts.is_at_balancer().then_some(&client.shared.whole_results);
             let opened = async {
-                let mut events = self.source.send(link.channel(), head).await?;
+                let mut events = self.source.send(link.channel(), head, whole_results).await?;
                 let first = events.next().await;
                 Ok((events, first.ok_or_else(|| Status::unavailable("the stream ended before its header"))??))
             };
@@ -283,8 +285,27 @@ impl Source {
         options.get_or_insert_default()
     }
 
-    /// Sends the request with the headers of `head`.
-    async fn send(&self, channel: Channel, head: Request<()>) -> Result<Events, Status> {
+    /// Sends the request with the headers of `head`. With `whole_results`, a query from its start may need no stream.
+    async fn send(
+        &self,
+        channel: Channel,
+        head: Request<()>,
+        whole_results: Option<&WholeResults>,
+    ) -> Result<Events, Status> {
+        match (self, whole_results) {
+            (Source::Query(query), Some(whole_results))
+                if query.options.as_ref().is_none_or(|options| options.resume_token.is_empty()) =>
+            {
+                match Box::pin(whole_results.read(channel.clone(), &head, query)).await? {
+                    Some(events) => Ok(events),
+                    None => Ok(whole_results.measure(query, self.stream(channel, head).await?)),
+                }
+            }
+            _ => self.stream(channel, head).await,
+        }
+    }
+
+    async fn stream(&self, channel: Channel, head: Request<()>) -> Result<Events, Status> {
         let mut client = queries(channel);
         Ok(match self {
             Source::Query(request) => {

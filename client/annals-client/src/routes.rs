@@ -27,6 +27,8 @@ const SPREAD_PERIOD: Duration = Duration::from_secs(30);
 /// The latency of a route is the shortest of this many reads.
 const SAMPLES: usize = 4;
 const SAMPLE_LIFETIME: Duration = Duration::from_secs(3);
+/// Until a route is chosen, it has a random turn below this.
+const FIRST_TURN: u64 = 1 << 32;
 
 /// Identifies a route, even after it has been dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,8 +68,10 @@ pub(crate) struct Routes {
     pub(crate) policy: Policy,
     /// One for each endpoint, followed by the additional ones.
     all: Vec<Route>,
-    /// The position at which a choice starts.
-    turn: usize,
+    /// The position of the route with which a client stays until it is busy.
+    current: usize,
+    /// The highest turn of any route.
+    turn: u64,
     /// When the current [`BUSY_WINDOW`] began, and the calls since.
     window: (Instant, u32),
     busy_at: Option<Instant>,
@@ -86,6 +90,8 @@ struct Route {
     skipped_until: Option<Instant>,
     /// Its connection has failed, or its server has asked for another. That ends an additional route.
     is_lost: bool,
+    /// Of routes with equal cost, the lowest is next.
+    turn: u64,
     /// Cloned for each call that has no response yet.
     waiting: Claim,
     /// Cloned for each stream.
@@ -108,11 +114,14 @@ impl Routes {
         let route = |(endpoint, address): (usize, &String)| Route {
             id: RouteId::listed(endpoint),
             server: address.clone(),
+            // Clients that shared an order would move from server to server as one.
+            turn: RandomState::new().hash_one(endpoint) % FIRST_TURN,
             ..Route::default()
         };
         let (all, discovery) =
             (endpoints.iter().enumerate().map(route).collect(), Discovery::new(endpoints.len()));
-        Routes { policy: Policy::Failover, all, turn: 0, window: (now, 0), busy_at: None, discovery }
+        let policy = Policy::Failover;
+        Routes { policy, all, current: 0, turn: FIRST_TURN, window: (now, 0), busy_at: None, discovery }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -130,16 +139,8 @@ impl Routes {
         }
         self.window.1 += 1;
         if self.window.1 >= BUSY_CALLS || self.policy == Policy::ByDatabase {
-            self.mark_busy(now);
+            self.busy_at = Some(now);
         }
-    }
-
-    fn mark_busy(&mut self, now: Instant) {
-        if self.policy == Policy::WhenBusy && !self.spreads(now) {
-            // Otherwise clients that become busy together would move from server to server as one.
-            self.turn = RandomState::new().hash_one(0) as usize % self.all.len().max(1);
-        }
-        self.busy_at = Some(now);
     }
 
     /// The route for the next attempt of a call that has failed on `tried` in this round.
@@ -150,7 +151,7 @@ impl Routes {
             (route.is_silent, tried.contains(&route.id), is_skipped)
         };
         let least = self.all.iter().map(handicap).min();
-        let in_turn = (self.turn..self.turn + count).map(|at| at % count);
+        let in_turn = (self.current..self.current + count).map(|at| at % count);
         let mut eligible = in_turn.filter(|at| Some(handicap(&self.all[*at])) == least);
         let chosen = match purpose {
             // The streams of a failed server must not all take the same route.
@@ -161,15 +162,23 @@ impl Routes {
             _ if !spreads || count == 1 => eligible.next(),
             Purpose::Read(Some(database)) => self.by_database(eligible, database),
             _ => {
-                let lowest = self.all.iter().filter_map(|route| route.latency(now)).min().unwrap_or_default();
-                eligible.min_by_key(|at| self.all[*at].cost(lowest, now))
+                let typical = self.typical_latency(now);
+                eligible.min_by_key(|at| (self.all[*at].cost(typical, now), self.all[*at].turn))
             }
         };
         let Some(at) = chosen else { return Default::default() };
-        self.turn = at + usize::from(spreads);
+        (self.current, self.turn) = (at, self.turn + 1);
         let route = &mut self.all[at];
+        route.turn = self.turn;
         route.skipped_until = route.skipped_until.map(|_| now + RETRY_INTERVAL);
         (route.id, route.waiting.clone())
+    }
+
+    /// The median of the known latencies, but at most twice the lowest.
+    fn typical_latency(&self, now: Instant) -> Duration {
+        let mut known: Vec<Duration> = self.all.iter().filter_map(|route| route.latency(now)).collect();
+        known.sort_unstable();
+        known.first().map_or(Duration::ZERO, |lowest| known[(known.len() - 1) / 2].min(2 * *lowest))
     }
 
     /// Rendezvous hashing with bounded load. At least one route is below the bound, because it exceeds the mean.
@@ -201,8 +210,8 @@ impl Routes {
         if let Some(route) = self.get(id) {
             route.skipped_until = Some(now + RETRY_INTERVAL);
         }
-        if self.all.get(self.turn).is_some_and(|route| route.id == id) {
-            self.turn = (self.turn + 1) % self.all.len();
+        if self.all.get(self.current).is_some_and(|route| route.id == id) {
+            self.current = (self.current + 1) % self.all.len();
         }
     }
 
@@ -250,8 +259,8 @@ impl Route {
         self.latencies.iter().copied().min().filter(|_| is_known)
     }
 
-    fn cost(&self, lowest: Duration, now: Instant) -> u128 {
-        let similar = 3 * lowest + Duration::from_millis(1);
+    fn cost(&self, typical: Duration, now: Instant) -> u128 {
+        let similar = 3 * typical + Duration::from_millis(1);
         let slowness = 1 + self.latency(now).unwrap_or_default().as_micros() / similar.as_micros();
         (self.waiting() as u128 + 1) * slowness
     }

@@ -13,11 +13,14 @@ use tonic::{Request, Response, Status};
 
 use crate::Result;
 use crate::client::{Client, millis, retry};
+use crate::transfers::transfer;
 
 /// The maximum number of hashes per request.
 const MAX_HASHES: usize = 1_024;
 /// The timeout of calls that do not wait for an index job.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// A call with segments gets more time for the largest of them, which cannot be split, as if it were sent at this rate.
+const MIN_BYTES_PER_SECOND: usize = 8 << 10;
 /// The request metadata with the id of an upload, in hexadecimal (docs/design/excision.md).
 const UPLOAD: &str = "annals-upload";
 /// The request metadata that ends it.
@@ -157,7 +160,9 @@ impl Client {
         let mut lacking = Vec::new();
         for some in hashes.chunks(MAX_HASHES) {
             let request = v1::FetchRequest { hashes: some.to_vec(), names_only: true };
-            let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {
+            // Release 0.2.0 asks its bucket about one segment at a time.
+            let timeout = TIMEOUT + Duration::from_secs(some.len() as u64);
+            let call = transfer(&self.shared.transactors, timeout, &request, |channel, request| async move {
                 let mut answers =
                     SegmentServiceClient::new(channel).fetch(in_upload(request, upload)).await?.into_inner();
                 let mut missing = Vec::new();
@@ -180,8 +185,10 @@ impl Client {
     }
 
     async fn send_segments(&self, segments: Vec<Bytes>, upload: Option<u128>) -> Result<()> {
+        let largest = segments.iter().map(Bytes::len).max().unwrap_or_default();
+        let timeout = TIMEOUT + Duration::from_secs((largest / MIN_BYTES_PER_SECOND) as u64);
         let requests: Vec<_> = segments.into_iter().map(|data| v1::KeepRequest { data }).collect();
-        let call = retry(&self.shared.transactors, TIMEOUT, &requests, |channel, requests| async move {
+        let call = transfer(&self.shared.transactors, timeout, &requests, |channel, requests| async move {
             SegmentServiceClient::new(channel).keep(in_upload(requests, upload).map(tokio_stream::iter)).await
         });
         call.await.map(drop)
@@ -190,7 +197,7 @@ impl Client {
     /// Renews or ends an upload, with a request that earlier releases accept too.
     async fn signal_upload(&self, upload: u128, ends: bool, timeout: Duration) -> Result<()> {
         let request = v1::FetchRequest { hashes: Vec::new(), names_only: true };
-        let call = retry(&self.shared.transactors, timeout, &request, |channel, mut request| async move {
+        let call = transfer(&self.shared.transactors, timeout, &request, |channel, mut request| async move {
             if ends {
                 request.metadata_mut().insert(UPLOAD_ENDS, 1_u32.into());
             }

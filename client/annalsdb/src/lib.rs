@@ -27,8 +27,3 @@ pub use functions::register_function;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/contract.md")]
 struct ContractPage;
-
-/// The same for the page on serializable transactions.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/transactions.md")]
-struct SerializablePage;

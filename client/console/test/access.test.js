@@ -10,6 +10,7 @@ import {
   directory,
   eventually,
   newTab,
+  input,
   open,
   shopViews,
   startServer,
@@ -120,10 +121,10 @@ test("an open edit survives the renewal of a key", async () => {
   const [, entity] = (await shopViews(server)).find(([screen]) => screen === "entity");
   await visit(page, "entity", entity);
   await button(page, "Edit :product/stock").click();
-  await page.getByRole("dialog").getByRole("textbox").fill("123");
+  await input(page, "stock").fill("123");
   await page.route("**/v1/databases/*", (route) => route.fulfill({ status: 401 }), { times: 1 });
   await signIn(page, server.key);
-  assert.equal(await page.getByRole("dialog").getByRole("textbox").inputValue(), "123");
+  assert.equal(await input(page, "stock").inputValue(), "123");
 });
 
 test("a JWT signs in from the form, and without it if a proxy adds the header", async () => {

@@ -92,6 +92,9 @@ export async function settled(page) {
 export const button = (page, name) => page.getByRole("button", { name, exact: true });
 export const link = (page, name) => page.getByRole("link", { name, exact: true });
 
+/** An input of the form for a row. */
+export const input = (page, name) => page.getByRole("dialog").getByLabel(name, { exact: true });
+
 /** The texts of a table's cells. */
 export const cells = (page, label) =>
   page

@@ -9,7 +9,9 @@ import {
   cells,
   column,
   commit,
+  downloadCsv,
   eventually,
+  input,
   link,
   open,
   startServer,
@@ -84,7 +86,8 @@ test("a commit succeeds after a change to what it has read, if its effect is the
 test("removing a value that someone else has replaced commits nothing", async () => {
   const { page, e, latest } = await openAnn("removal");
   await button(page, "Edit :member/last-name").click();
-  await button(page, "Remove the value").click();
+  await input(page, "last-name").clear();
+  await button(page, "Preview").click();
   await commitAfter(page, "removal", `[[:db/add ${e} :member/last-name "Silva"]]`);
   await page.getByText("Nothing was committed").waitFor();
   await page.getByText("This changes nothing").waitFor();
@@ -114,7 +117,7 @@ test("a reference to nothing is not committed, whether it is restored, typed or 
 test("a reference is chosen by its name, and never by digits that identify nothing", async () => {
   const db = "choice";
   const { page, e, find } = await openAnn(db);
-  const [field, options] = [page.getByRole("combobox"), page.getByRole("option")];
+  const [field, options] = [input(page, "team"), page.getByRole("option")];
   const submit = async (text) => {
     await field.fill(text);
     await field.press("Enter");
@@ -149,6 +152,30 @@ test("a reference is chosen by its name, and never by digits that identify nothi
   }
 });
 
+test("the list of references shows no password hash or token", async () => {
+  const strings = ["name", "password", "auth", "city"].map((name) => attribute(`user/${name}`, "string"));
+  const schema = [
+    attribute("post/by", "ref"),
+    attribute("user/api-token", "string", UNIQUE),
+    attribute("user/id", "long", UNIQUE),
+  ];
+  const users = `[{:db/id "ann" :user/name "Ann" :user/password "hunter2" :user/auth "$2b$12$R9h/cIPz0gi.URNNX3kh2O" :user/city "Graz"}
+    {:user/name "Bob" :user/api-token "t1"} {:db/id "new" :user/id 7 :user/api-token "t2"} {:post/by "ann"}]`;
+  await server.create("secrets", `[${schema} ${strings}]`, users);
+  const page = await open(server);
+  await visit(page, "data", { db: "secrets", table: "post" });
+  await button(page, "Add row").click();
+  for (const [text, shown] of [
+    ["ann", "Ann Graz"],
+    ["bob", "Bob "],
+    ["7", "user 7 "],
+    ["ann hunter2", "No entity matches."],
+  ]) {
+    await page.getByRole("combobox").fill(text);
+    await eventually(() => page.locator(".options").textContent(), shown);
+  }
+});
+
 test("a reference is filtered by its name, its key or the name of an ident", async () => {
   const { page } = await openAnn("filtered");
   for (const [db, table, name, text, shown, count] of [
@@ -165,6 +192,30 @@ test("a reference is filtered by its name, its key or the name of an ident", asy
       Array(count).fill(true),
     );
   }
+});
+
+test("a search finds the names that a table shows for its references", async () => {
+  const { page, e } = await openAnn("search");
+  await server.transact("search", `[{:db/id "nameless" :member/id 31} {:task/owner "nameless" :task/reviewer ${e}}]`);
+  await page.reload();
+  for (const [db, table, search, count] of [
+    ["search", "task", "ann be", 4],
+    ["search", "task", "ann be ", 0],
+    ["search", "task", "Novak & berg", 1],
+    ["search", "task", "member 31", 1],
+    // The key of Bob is not shown.
+    ["search", "task", "2", 0],
+    ["search", "task", '"( +', 0],
+    ["search", "member", "ann red", 1],
+    ["search", "member", "bob red", 0],
+    ["sample-shop", "order", ":status/cancel", 1],
+  ]) {
+    await visit(page, "data", { db, table, search });
+    assert.deepEqual([await page.getByRole("alert").count(), (await cells(page, "Rows")).length], [0, count], search);
+  }
+  assert.equal((await downloadCsv(page)).length, 2);
+  await link(page, "Open as query").click();
+  await eventually(async () => (await cells(page, "Results")).length, 1);
 });
 
 test("pasted lines and spaces are committed and shown as they are", async () => {
@@ -189,7 +240,7 @@ test("pasted lines and spaces are committed and shown as they are", async () => 
 
 test("closing an edit asks before it discards a change", async () => {
   const { page } = await openAnn("escape");
-  const field = page.getByRole("dialog").getByRole("textbox");
+  const field = input(page, "last-name");
   await button(page, "Edit :member/last-name").click();
   await field.fill("Silva");
   for (let presses = 0; presses < 3; presses++) await page.keyboard.press("Escape");
@@ -209,7 +260,7 @@ test("an empty field is filled, unless someone else has filled it", async () => 
   const add = async (ident, text) => {
     await visit(page, "entity", { db, e });
     await button(page, `Add ${ident}`).click();
-    await page.getByLabel("Value").fill(text);
+    await page.keyboard.type(text);
     await page.keyboard.press("Enter");
   };
   for (const tag of [":new", ":vip"]) {
@@ -232,6 +283,7 @@ test("a new row keeps its form until it is valid, and does not overwrite another
   await button(page, "Add row").click();
   await page.getByLabel("last-name").fill(name);
   for (const [id, error] of [
+    ["", "Enter a value."],
     ["three", "Enter a whole number"],
     ["2", "Another row already has this id"],
   ]) {
@@ -245,6 +297,60 @@ test("a new row keeps its form until it is valid, and does not overwrite another
   await eventually(() => column(page, "Changes", 2), ["added 3", `added ${name}`]);
   await commit(page);
   assert.equal(await server.query("rows", "[:find ?v . :where [[:member/id 3] :member/last-name ?v]]"), name);
+});
+
+test("fields that a spec ties together are edited in one transaction, and a rejection keeps the form", async () => {
+  const db = "tied";
+  const schema = [
+    attribute("stay/from", "long"),
+    attribute("stay/to", "long"),
+    attribute("stay/guests", "string", "many"),
+    attribute("stay/note", "string"),
+    attribute("stay/paid", "boolean"),
+    attribute("payment/receipt", "string"),
+  ];
+  const specs = `[{:db/ident :stay/ordered? :db/fn {:params [?e] :where [[?e :stay/from ?x] [?e :stay/to ?y] [(< ?x ?y)]]}}
+    {:db/ident :stay/ordered :db.entity/preds [stay/ordered?] :db.entity/always [:stay/from]}
+    {:db/ident :stay/settled :db.entity/attrs [:payment/receipt] :db.entity/always [:stay/paid]}]`;
+  await server.create(db, `[${schema}]`, specs, '[{:stay/from 1 :stay/to 2 :stay/guests ["Ann" "Bob"] :stay/note ""}]');
+  const [page, e] = [await open(server), await server.query(db, "[:find ?e . :where [?e :stay/from]]")];
+  await visit(page, "entity", { db, e });
+  await button(page, "Edit :stay/from").click();
+  await input(page, "from").fill("5");
+  await button(page, "Preview").click();
+  await page.getByRole("dialog").getByText("ENTITY_PRED").waitFor();
+  await input(page, "to").fill("7");
+  await input(page, "guests 3").fill("Cy");
+  await button(page, "Remove guests").click();
+  const isRequired = () => input(page, "payment/receipt").getAttribute("aria-required");
+  assert.equal(await isRequired(), "false");
+  await input(page, "paid").fill("true");
+  assert.equal(await isRequired(), "true");
+  await input(page, "payment/receipt").fill("R1");
+  await assertAccessible(page);
+  await button(page, "Preview").click();
+  await commit(page);
+  assert.deepEqual(await server.query(db, `[:find (pull ?e [*]) . :where [?e :stay/from]]`), {
+    "db/id": e,
+    "stay/from": 5,
+    "stay/to": 7,
+    "stay/guests": ["Bob", "Cy"],
+    "stay/note": "",
+    "stay/paid": true,
+    "payment/receipt": "R1",
+  });
+  assert.equal((await server.api(`databases/${db}`)).t, 4);
+});
+
+test("a new row takes several values of an attribute", async () => {
+  const { page, find } = await openAnn("several");
+  await visit(page, "data", { db: "several", table: "member" });
+  await button(page, "Add row").click();
+  for (const [name, text] of Object.entries({ id: "3", tags: "new", "tags 2": "vip" }))
+    await input(page, name).fill(text);
+  await button(page, "Preview").click();
+  await commit(page);
+  assert.ok(await find(":member/id 3] [?e :member/tags :new] [?e :member/tags :vip"));
 });
 
 test("a deletion previews the components, cascades and references that go with it", async () => {
@@ -264,7 +370,7 @@ test("a writer under a policy commits an edit", async () => {
   const page = await open({ url: server.url, key: await server.annals("access", "key", "create", "own", ...flags) });
   await visit(page, "entity", { db: "policy", e });
   await button(page, "Edit :member/team").click();
-  await page.getByRole("combobox").fill("Redwood");
+  await input(page, "team").fill("Redwood");
   await page.keyboard.press("Enter");
   await commit(page);
 });
@@ -293,8 +399,8 @@ test("a reference is found by a key of 19 digits", async () => {
     ["9223372036854775807", /^Silva/],
     ["9223372036854775808", /^No entity matches/],
   ]) {
-    await page.getByRole("combobox").fill(key);
-    const list = page.locator(".options").filter({ hasNotText: "Searching" });
+    await input(page, "reviewer").fill(key);
+    const list = page.locator(".options:visible").filter({ hasNotText: "Searching" });
     assert.match(await list.textContent(), expected);
   }
 });

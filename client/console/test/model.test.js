@@ -10,8 +10,14 @@ Map.groupBy ??= (items, keyOf) =>
 const load = async (path) => (await runnerImport(new URL(`../src/${path}.ts`, import.meta.url).pathname)).module;
 const { netChanges } = await load("model/changes");
 const { isSingleForm, offsetOfByte, outline } = await load("model/edn");
-const { parseInput } = await load("model/input");
+const { excerpt } = await load("model/excerpt");
+const { formatInstant, formatSecond } = await load("model/format");
+const { impliesUtc, inputText, parseInput } = await load("model/input");
+const { requiredOf } = await load("model/required");
+const { isSecret } = await load("model/secrets");
 const { pageQuery, viewOf } = await load("screens/data/tableQuery");
+const { storedField, withEntry, withoutSlot } = await load("screens/form/fields");
+const { transactionOf } = await load("screens/form/transaction");
 const { link, Route } = await load("state/route");
 const { ticksOf } = await load("screens/query/series");
 
@@ -99,4 +105,90 @@ test("the marks of an axis span the values and zero", () => {
       String(ticks),
     );
   }
+});
+
+test("a time is shown with its zone, and a field reads it back", () => {
+  for (const instant of ["2025-01-31T12:00:00Z", "1969-12-31T23:59:59.999Z"]) {
+    const [shown, edited] = [formatInstant(instant), inputText("instant", { "#inst": instant })];
+    for (const text of [shown, edited]) assert.equal(parseInput("instant", text).edn, `#inst "${instant}"`);
+    assert.deepEqual(
+      [shown, impliesUtc("instant", shown), impliesUtc("instant", edited)],
+      [`${edited} UTC`, false, true],
+    );
+  }
+  assert.equal(formatSecond("2025-01-31T12:00:00.250Z"), "2025-01-31 12:00:00 UTC");
+  assert.equal(parseInput("instant", "2025-01-31 12:00+02:00").edn, '#inst "2025-01-31T12:00:00+02:00"');
+  assert.ok(!impliesUtc("instant", "2025-01-31 12:00+02:00") && !impliesUtc("string", "2025-01-31"));
+});
+
+test("the excerpts of two long strings differ, wherever the strings do", () => {
+  for (const letter of ["a", "😀"]) {
+    const before = letter.repeat(300);
+    for (let at = 0; at <= 300; at++) {
+      const [head, tail] = [letter.repeat(at), letter.repeat(300 - at)];
+      for (const after of [`${head}b${tail}`, `${head}😁${tail}`, head].filter((after) => after !== before)) {
+        const shown = [excerpt(before, [after]), excerpt(after, ["unrelated", before])];
+        assert.notEqual(shown[0], shown[1], after);
+        assert.ok(
+          shown.every((text) => text.length <= 160 && text.isWellFormed()),
+          after,
+        );
+      }
+    }
+  }
+});
+
+test("a credential is recognized by the words of its name", () => {
+  const secret =
+    "password password-hash encrypted_password passwordDigest pwd pw_hash salt apiKey api_key reset-token pin";
+  const other = "name email city passport passenger pin-color secretary key hash saltiness";
+  assert.deepEqual(
+    `${secret} ${other}`.split(" ").filter((name) => isSecret({ name })),
+    secret.split(" "),
+  );
+});
+
+test("a row requires one key of its table, and what the specs that apply to it list", () => {
+  const tables = {
+    user: [
+      { ident: "user/id", isIdentity: true },
+      { ident: "user/email", isIdentity: true },
+    ],
+    seat: [{ ident: "seat/key", isIdentity: true, members: ["seat/row", "seat/number"] }],
+  };
+  const schema = {
+    namespaces: new Map(Object.entries(tables)),
+    byIdent: new Map(
+      Object.values(tables)
+        .flat()
+        .map((attribute) => [attribute.ident, attribute]),
+    ),
+    specs: [
+      { ident: "user/taxed", required: ["user/country"], always: ["user/iban"] },
+      { ident: "user/paying", required: ["user/iban"], always: ["user/plan"] },
+      { ident: "user/spec", required: ["user/name"], always: [] },
+      { ident: "user/on-request", required: ["user/phone"], always: [] },
+    ],
+  };
+  const required = (table, ...present) => [...requiredOf(schema, [table], present)].join(" ");
+  assert.equal(required("user"), "user/id user/name");
+  assert.equal(required("user", "user/email"), "user/email user/name");
+  assert.equal(required("user", "user/plan"), "user/id user/iban user/name user/country");
+  assert.equal(required("seat"), "seat/row seat/number");
+});
+
+test("an edit writes only the values that differ, and keeps a required one", async () => {
+  const field = (ident, ...values) =>
+    storedField({ ident, type: "string", isMany: ident === "many" }, values, new Map());
+  const typed = (field, ...texts) => texts.reduce((field, text, at) => withEntry(field, at, { text }), field);
+  const resolve = async ({ type }, { text }) => parseInput(type, text).edn;
+  const edit = (...fields) => transactionOf("1", fields, new Set(["key"]), resolve);
+  for (const [fields, data] of [
+    [[field("a", ""), field("key"), typed(field("b", "x\r\ny"), "x\ny")], "[]"],
+    [[typed(field("a", "x"), "y"), typed(field("b"), "z")], '[[:db/cas 1 :a "x" "y"]\n [:db/cas 1 :b nil "z"]]'],
+    [[typed(field("a", "x"), ""), withoutSlot(field("b", ""), 0)], '[[:db/retract 1 :a "x"]\n [:db/retract 1 :b ""]]'],
+    [[typed(field("many", "x", "y"), "y", "z", "z")], '[[:db/retract 1 :many "x"]\n [:db/add 1 :many "z"]]'],
+  ])
+    assert.deepEqual(await edit(...fields), { data, errors: new Map() });
+  assert.deepEqual([...(await edit(typed(field("key", "x"), ""))).errors.keys()], ["key"]);
 });

@@ -70,7 +70,8 @@ test("a retry is rejected with its real code, and a late first attempt does not 
   assert.equal(await page.getByText("has not been confirmed").count(), 0);
   await server.transact("late", '[[:db/retractEntity [:note/text "once"]]]');
   const response = await fetch(late.url(), { method: "POST", headers: late.headers(), body: late.postData() });
-  assert.equal((await response.json()).code, "TX_ID_REUSED");
+  const { code, details } = await response.json();
+  assert.deepEqual([code, details.cause, details.final], ["TX_CONFLICT", "interrupted", "true"]);
 });
 
 test("a proxy's error does not hide that a database was created", async () => {

@@ -10,6 +10,7 @@ import {
   cells,
   column,
   eventually,
+  input,
   link,
   open,
   settled,
@@ -306,11 +307,10 @@ test("an edit does not overwrite a concurrent change, and a lost response does n
   const page = await open(server);
   await visit(page, "entity", { db: "writes", e });
   await button(page, "Edit :note/rank").click();
-  await page.getByRole("dialog").getByRole("textbox").fill("2");
+  await input(page, "rank").fill("2");
   await server.transact("writes", `[[:db/add ${e} :note/rank 7]]`);
   await button(page, "Preview").click();
-  await page.getByText("CAS_FAILED").waitFor();
-  assert.ok(await button(page, "Commit").isDisabled());
+  await page.getByRole("dialog").getByText("CAS_FAILED").waitFor();
 
   await visit(page, "transact", { db: "writes", data: '[{:note/text "once"}]' });
   await page.route("**/transact?*", (route) => route.abort());

@@ -13,6 +13,7 @@ import {
   directory,
   downloadCsv,
   eventually,
+  input,
   link,
   open,
   range,
@@ -26,7 +27,7 @@ const db = "crm";
 const more = (count) =>
   range(count, (n) => `note_${n} text default 'Leave it at the desk on the second floor, next to the lifts'`);
 const SQL = `
-  create table customer(id integer primary key, name text, city text, ${more(17)});
+  create table customer(id integer primary key, name text not null, city text, ${more(17)});
   create table orders(id integer primary key, customer_id integer references customer(id), placed datetime,
                       total decimal(10, 2), ${more(16)});
   insert into customer(id, name, city) values ${range(120, (n) => `(${n}, 'Kiosk ${n}', 'Graz')`)},
@@ -99,8 +100,20 @@ test("a new row starts with the values that the table is filtered by", async () 
   assert.equal((await downloadCsv(page)).length, 2);
   await button(page, "Add row").click();
   assert.equal(await page.getByRole("combobox").inputValue(), "Harbour Kiosk");
+  await input(page, "id").fill("300");
   await button(page, "Preview").click();
   await page.getByRole("table", { name: "Changes" }).getByTitle(`Entity ${e}`).waitFor();
+});
+
+test("a new row needs the primary key and the NOT NULL columns of its table", async () => {
+  const page = await open(server);
+  await visit(page, "data", { db, table: "customer" });
+  await button(page, "Add row").click();
+  const marked = page.locator("[aria-required=true]");
+  assert.deepEqual(await marked.evaluateAll((all) => all.map(({ ariaLabel }) => ariaLabel)), ["id", "name"]);
+  await input(page, "city").fill("Linz");
+  await button(page, "Preview").click();
+  await page.getByText("Check :customer/id, :customer/name").waitFor();
 });
 
 test("long values leave room for other columns, and hidden columns stay hidden", async () => {
@@ -131,6 +144,9 @@ test("every screen fits a phone, with the values of an entity and of a preview",
     const table = page.getByRole("group", { name: screen === "entity" ? "Facts" : "Changes" });
     assert.ok(await table.evaluate((table) => table.scrollWidth <= table.clientWidth), page.url());
   }
+  await visit(page, "entity", { db, e, t: 1 });
+  const { x, width } = await button(page, "Live").boundingBox();
+  assert.ok(x + width <= 390, "the time control fits in the past too");
 });
 
 test("a download has every attribute and value in a column of its own, and no formula", async () => {

@@ -1,7 +1,20 @@
 // Values of every type, hostile text, and databases that are not like the samples.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { attribute, button, cells, column, eventually, open, startServer, views, visit } from "./browser.js";
+import {
+  attribute,
+  button,
+  cells,
+  column,
+  eventually,
+  input,
+  link,
+  open,
+  settled,
+  startServer,
+  views,
+  visit,
+} from "./browser.js";
 
 const server = await startServer("--memory");
 
@@ -47,10 +60,42 @@ test("a value of every type is restored exactly, and a filter finds it", async (
   for (const type of types.filter((type) => type !== "string")) {
     await visit(page, "entity", { db: "types", e: original["db/id"] });
     await button(page, `Edit :v/${type}`).click();
-    const text = await page.getByRole("dialog").getByLabel("Value").inputValue();
+    const text = await input(page, type).inputValue();
     await visit(page, "data", { db: "types", filter: `v/${type} = ${text}` });
     assert.equal((await cells(page, "Rows")).length, 1, `${type}: ${text}`);
   }
+});
+
+test("times name UTC in fields, filters and tables, whatever the zone of the browser", async () => {
+  await server.create("times", `[${attribute("event/at", "instant")}]`, '[{:event/at #inst "2025-01-31T12:00:00Z"}]');
+  const page = await open(server, { timezoneId: "Asia/Tokyo" });
+  await visit(page, "data", { db: "times" });
+  await button(page, "Add filter").click();
+  await page.getByLabel("Value").fill("2025-01-31 12:00");
+  await page.locator("form").getByText("UTC").waitFor();
+  await button(page, "Apply").click();
+  await link(page, "Remove the filter at is 2025-01-31 12:00 UTC").waitFor();
+  await settled(page);
+  assert.deepEqual(await column(page, "Rows", 1), ["2025-01-31 12:00:00 UTC"]);
+});
+
+test("a change shows where long values differ, and which of two namesakes is meant", async () => {
+  const schema = [
+    attribute("doc/text", "string"),
+    attribute("doc/notes", "string", "many"),
+    attribute("doc/by", "ref"),
+    attribute("user/name", "string"),
+  ];
+  const text = (day) => `"${"Lorem ipsum. ".repeat(40)}Due on ${day}. ${"Dolor sit. ".repeat(40)}"`;
+  const row = (day) => `{:doc/text ${text(day)} :doc/notes [${text(day)}] :doc/by "ann"}`;
+  const ann = '{:db/id "ann" :user/name "Ann"}';
+  await server.create("late", `[${schema}]`, "[{:db/ident :it}]", `[${ann} [:db/patch :it ${row("Monday")}]]`);
+  const page = await open(server);
+  await visit(page, "transact", { db: "late", data: `[${ann} [:db/patch :it ${row("Friday")}]]` });
+  const count = (tag, hasText) => page.locator(tag).filter({ hasText }).count();
+  await eventually(() => Promise.all([count("del", "Due on Monday"), count("ins", "Due on Friday")]), [2, 2]);
+  const [before, after] = await page.locator(".change .chip").allTextContents();
+  assert.ok(before.endsWith(" Ann") && after.endsWith(" Ann") && before !== after, `${before}, ${after}`);
 });
 
 test("markup and special names stay text on every screen", async () => {

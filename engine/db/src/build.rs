@@ -9,11 +9,12 @@
 //! plus the rows of the leaves touched plus leaves). It holds about 100 bytes per datom of novelty, and streams the
 //! leaves that it merges.
 //!
-//! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
-//! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
-//! leaves, [`directory`] inner nodes and [`log`] transactions and [`words`] word indexes. [`pace`] lets the caller throttle the job.
-//! [`rebuild`] runs jobs over the whole log, and [`contents`] compares the indexes of two databases. [`replay`] reads
-//! the transactions from which an earlier state is built. [`bulk`] writes a root without novelty.
+//! Layout: [`changes`] computes the net change of each fact with [`lookups`], [`excise`] finds excised data, [`levels`]
+//! chooses the target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`]
+//! writes leaves, [`directory`] inner nodes, [`log`] transactions, [`ids`] their client ids and [`words`] word indexes.
+//! [`fetches`] overlaps the reads of different trees, and [`pace`] lets the caller throttle the job. [`rebuild`] runs
+//! jobs over the whole log, and [`contents`] compares the indexes of two databases. [`replay`] reads the transactions
+//! from which an earlier state is built. [`bulk`] writes a root without novelty.
 
 pub(crate) mod bulk;
 mod change_stream;
@@ -21,8 +22,11 @@ mod changes;
 pub mod contents;
 mod directory;
 mod excise;
+mod fetches;
+mod ids;
 pub(crate) mod levels;
 mod log;
+mod lookups;
 mod merge;
 mod pace;
 pub mod rebuild;
@@ -35,22 +39,25 @@ pub(crate) mod writer;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashSet;
 
 use crate::database::Db;
+use crate::database::filtered_scan::to_the_end;
 use crate::datoms::id::{AttrId, T};
 use crate::datoms::lineage::Lineage;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Range};
-use crate::datoms::value::Value;
 use crate::schema::bootstrap;
+use crate::segment::word_tree::CATALOG;
 use crate::segment::{
-    Base, Build, Hash, Kind, Level, LevelRef, Root, SchemaSegment, SegmentPort, Stats, TreeRef, symbols,
+    Base, Build, Hash, Kind, Level, LevelRef, Root, SchemaSegment, SegmentPort, Stats, symbols,
 };
 use crate::{Result, Schema};
 use change_stream::{ChangeStream, endings_of, reordered, rows_of, sorted};
 use changes::{FactChange, TreeChanges};
 use excise::ExcisedRows;
+use fetches::{EarlyFetches, Wanted};
+use ids::NewIds;
 use levels::LevelPolicy;
 use merge::DroppedRows;
 pub use pace::Pace;
@@ -81,6 +88,19 @@ pub trait SegmentSink {
     /// Whether all readers of the store support word indexes. If not, a job only maintains those that its root has.
     fn accepts_word_indexes(&self) -> bool {
         false
+    }
+
+    /// As [`SegmentSink::accepts_word_indexes`], for several levels of client ids.
+    fn accepts_id_levels(&self) -> bool {
+        false
+    }
+
+    /// Tells that the job has read another leaf. An excision can read for minutes before it writes.
+    ///
+    /// # Errors
+    /// If the job should stop.
+    fn note_read(&mut self) -> Result<()> {
+        Ok(())
     }
 
     /// How the job yields to other work.
@@ -130,7 +150,7 @@ pub(crate) fn build_replayed(
     sink: &mut dyn SegmentSink,
 ) -> Result<Hash> {
     let partial = source.partly_excised(T(db.base_t().0 + 1), db.basis())?;
-    run_job((NodeLimits::FORMAT, LevelPolicy::FORMAT), db, &partial, build, lineage, sink)
+    run_job((NodeLimits::FORMAT, LevelPolicy::FORMAT), db, Some(&partial), build, lineage, sink)
 }
 
 /// Runs an index job with the given node limits and level policy.
@@ -142,13 +162,14 @@ pub(crate) fn build_within(
     lineage: Lineage,
     sink: &mut dyn SegmentSink,
 ) -> Result<Hash> {
-    run_job((limits, policy), db, &[], build, lineage, sink)
+    run_job((limits, policy), db, None, build, lineage, sink)
 }
 
+/// `replayed` is given if the novelty was replayed from a log, with the transactions that had lost a part there.
 fn run_job(
     (limits, policy): (NodeLimits, LevelPolicy),
     db: &Db,
-    partial: &[T],
+    replayed: Option<&[T]>,
     build: Build,
     lineage: Lineage,
     sink: &mut dyn SegmentSink,
@@ -158,19 +179,31 @@ fn run_job(
     }
     let (base, pace) = (db.base(), sink.pace());
     let has_words = sink.accepts_word_indexes() || base.is_some_and(|base| base.words().is_some());
-    let removal = ExcisedRows::of(db, base)?;
-    let writer = Writer::new(build, limits, sink);
-    let mut job = Job { db, base, writer, removal: removal.as_ref(), partial, gone: FxHashMap::default() };
-    let mut changes = TreeChanges::of(db, base, &pace)?;
+    let ids = NewIds::new(base, ids::novel(db, &pace)?, policy, sink.accepts_id_levels());
+    let (mut writer, mut early) = (Writer::new(build, limits, sink), EarlyFetches::default());
+    let removal = ExcisedRows::of(db, &mut writer, &mut early)?;
+    let mut changes = TreeChanges::of(db, replayed.is_some() || db.is_replica(), &mut writer, &mut early)?;
     if let Some(removal) = &removal {
         removal.settle(&mut changes);
     }
+    let mut job = Job { db, base, writer, removal: removal.as_ref(), partial: replayed.unwrap_or_default() };
     let avet = Arc::new(kept_in_avet(db.schema()));
-    let mut levels = job.levels(policy, &changes, &avet)?;
+    let into = base.and_then(|base| match job.changes_old_rows(base, &avet) {
+        true => base.levels.len().checked_sub(1),
+        false => levels::target(policy, base, &changes),
+    });
+    if let Some(base) = base {
+        let mut wanted = job.first_reads(base, into, &changes);
+        ids.want(&mut wanted);
+        early.replace(&**base.port(), wanted);
+    }
+    let mut levels = job.levels(into, &changes, &avet)?;
+    let (oldest_ids, newer_ids) = ids.write(&mut job.writer)?;
+    levels.extend(newer_ids);
     if has_words {
         levels.extend(words::tree(&mut job.writer, db)?.map(LevelRef::of_words));
     }
-    let root = job.root(lineage, &changes, levels, &avet)?;
+    let root = Root { ids: oldest_ids, ..job.root(lineage, &changes, levels, &avet)? };
     job.writer.flush()?;
     let root = job.writer.seal_root(&root)?.hash;
     job.writer.flush()?;
@@ -192,27 +225,50 @@ struct Job<'a> {
     removal: Option<&'a ExcisedRows<'a>>,
     /// the unindexed transactions that had lost a part before they were applied, in order
     partial: &'a [T],
-    /// the number of excised facts removed from the trees, per attribute
-    gone: FxHashMap<AttrId, u64>,
 }
 
 impl<'j> Job<'j> {
-    /// The levels of the new root: the target level merged with the changes and all newer levels, then the older
-    /// levels.
+    /// The segments that the merges, the log and the word indexes read first.
+    fn first_reads(&self, base: &Base, into: Option<usize>, changes: &TreeChanges) -> Wanted {
+        let mut wanted = Wanted::default();
+        for (at, (level, named)) in base.levels.iter().zip(&base.root.levels).enumerate() {
+            for (index, history) in Index::ALL.into_iter().flat_map(|index| [(index, false), (index, true)]) {
+                let (tree, top, own) = match history {
+                    false => (level.current(index), &named.current[index as usize], &changes.current),
+                    true => (level.history(index), &named.history[index as usize], &changes.ended),
+                };
+                if Some(at) < into {
+                    wanted.add_all(tree);
+                    continue;
+                }
+                let mut leaves = Vec::new();
+                if Some(at) == into {
+                    leaves = levels::sampled_leaves(tree, own, (index == Index::Avet).then_some(&*base.avet));
+                } else if !history {
+                    leaves.extend(self.forgotten(at, index, changes).map(|it| levels::leaf_of(tree, it)));
+                }
+                leaves.extend(self.removal.into_iter().flat_map(|it| it.marks(at, index, history).touched()));
+                wanted.add(tree.entries(), top.as_ref(), leaves);
+            }
+        }
+        log::want(&mut wanted, base, self.db, self.writer.limits);
+        if let Some(words) = base.words() {
+            wanted.add(words.0.entries(), base.root.words(), words.leaves(CATALOG));
+        }
+        wanted
+    }
+
+    /// The levels of the new root: level `into` merged with the changes and all newer levels, then the older levels.
     fn levels(
         &mut self,
-        policy: LevelPolicy,
+        into: Option<usize>,
         changes: &TreeChanges,
         avet: &FxHashSet<AttrId>,
     ) -> Result<Vec<LevelRef>> {
-        let into = self.base.and_then(|base| match self.changes_old_rows(base, avet) {
-            true => base.levels.len().checked_sub(1),
-            false => levels::target(policy, base, changes),
-        });
         let mut levels = vec![self.level(into, changes, avet)?];
         let all = self.base.map_or(0, |base| base.levels.len());
         for at in into.map_or(0, |into| into + 1)..all {
-            levels.push(self.without_forgotten(at, changes)?);
+            levels.push(self.older_level(at, changes)?);
         }
         levels.retain(|level| *level != LevelRef::default());
         if levels.is_empty() {
@@ -221,12 +277,12 @@ impl<'j> Job<'j> {
         Ok(levels)
     }
 
-    /// Whether rows in any level may change although no new transaction touched them: excised rows, rows of an
-    /// attribute that enters or leaves AVET, and symbols in the sort order of old roots.
+    /// Whether rows in any level may change although no new transaction touched them: rows of an attribute that
+    /// enters or leaves AVET, and symbols in the sort order of old roots.
     fn changes_old_rows(&self, base: &Base, avet: &FxHashSet<AttrId>) -> bool {
         let in_old_order =
             || !base.root.symbols_as_keywords && !symbols::holders(self.db.schema(), &base.stats).is_empty();
-        self.removal.is_some() || *base.avet != *avet || in_old_order()
+        *base.avet != *avet || in_old_order()
     }
 
     /// Merges the changes and all newer levels into level `into` of the old root, or builds a new level if it is
@@ -249,9 +305,8 @@ impl<'j> Job<'j> {
                 current.extend(&entering.current);
                 history.extend(&entering.ended);
             }
-            let mut dropped = DroppedRows { attributes, excised: None };
+            let dropped = DroppedRows { attributes, ..self.excised(into, index, false) };
             let at = index as usize;
-            dropped.excised = self.removal.map(|removal| (removal, removal.marks(index, false)));
             let mut origins = vec![reordered(index, current, &pace)];
             for (number, level) in younger.iter().enumerate() {
                 origins.push(rows_of(level.current(index)));
@@ -261,41 +316,53 @@ impl<'j> Job<'j> {
             let trees = old.map(|(level, named)| (level.current(index), named.current[at].as_ref()));
             let stream = ChangeStream::new(index, false, origins)?;
             level.current[at] = merge::merge(&mut self.writer, trees, stream, &dropped)?;
-            let gone = self.writer.take_excised();
-            if index == Index::Eavt {
-                self.gone = gone;
-            }
-            dropped.excised = self.removal.map(|removal| (removal, removal.marks(index, true)));
+            let dropped = DroppedRows { attributes: dropped.attributes, ..self.excised(into, index, true) };
             let mut origins = vec![sorted(index, history, &pace)];
             origins.extend(younger.iter().map(|level| rows_of(level.history(index))));
             let trees = old.map(|(level, named)| (level.history(index), named.history[at].as_ref()));
             let stream = ChangeStream::new(index, true, origins)?;
             level.history[at] = merge::merge(&mut self.writer, trees, stream, &dropped)?;
-            self.writer.take_excised();
         }
         Ok(level)
     }
 
-    /// Level `at` of the old root, without the retracted facts whose history is not kept.
-    fn without_forgotten(&mut self, at: usize, changes: &TreeChanges) -> Result<LevelRef> {
+    /// Level `at` of the old root, without excised rows and the retracted facts whose history is not kept.
+    fn older_level(&mut self, at: usize, changes: &TreeChanges) -> Result<LevelRef> {
         let (old, named) = self.existing(at).expect("a level of the old root");
         let mut level = *named;
         for index in Index::ALL {
-            let newest = self.added_max(at, index);
-            let held = |change: &&FactChange| {
-                change.live.is_some_and(|t| t <= newest)
-                    && (index != Index::Avet || self.base.is_some_and(|base| base.avet.contains(&change.a)))
-            };
             let gone = |change: &FactChange| FactChange { live: None, ..change.clone() };
-            let gone: Vec<FactChange> = changes.forgotten.iter().filter(held).map(gone).collect();
-            if !gone.is_empty() {
-                let trees = (old.current(index), named.current[index as usize].as_ref());
-                let stream = ChangeStream::of(index, false, &gone, &self.writer.pace)?;
-                level.current[index as usize] =
-                    merge::merge(&mut self.writer, Some(trees), stream, &DroppedRows::default())?;
+            let gone: Vec<FactChange> = self.forgotten(at, index, changes).map(gone).collect();
+            for (history, tree, top, changes) in [
+                (false, old.current(index), &mut level.current[index as usize], &gone[..]),
+                (true, old.history(index), &mut level.history[index as usize], &[][..]),
+            ] {
+                let stream = ChangeStream::of(index, history, changes, &self.writer.pace)?;
+                let dropped = self.excised(Some(at), index, history);
+                *top = merge::merge(&mut self.writer, Some((tree, top.as_ref())), stream, &dropped)?;
             }
         }
         Ok(level)
+    }
+
+    /// The retracted facts without history that may be in the current tree of `index` in level `at`.
+    fn forgotten<'c>(
+        &self,
+        at: usize,
+        index: Index,
+        changes: &'c TreeChanges,
+    ) -> impl Iterator<Item = &'c FactChange> {
+        let newest = self.added_max(at, index);
+        changes.forgotten.iter().filter(move |change| {
+            change.live.is_some_and(|t| t <= newest)
+                && (index != Index::Avet || self.base.is_some_and(|base| base.avet.contains(&change.a)))
+        })
+    }
+
+    /// The excised rows of a tree in level `at`. Those of novelty are already gone, so a new level has none.
+    fn excised(&self, at: Option<usize>, index: Index, history: bool) -> DroppedRows<'j> {
+        let excised = self.removal.zip(at).map(|(removal, at)| (removal, removal.marks(at, index, history)));
+        DroppedRows { excised, ..DroppedRows::default() }
     }
 
     /// A level of the old root, and the root's reference to it.
@@ -303,11 +370,8 @@ impl<'j> Job<'j> {
         self.base.and_then(|base| Some((base.levels.get(at)?, base.root.levels.get(at)?)))
     }
 
-    /// The latest assertion t of any live fact in `index`, in level `at` and older levels.
     fn added_max(&self, at: usize, index: Index) -> u64 {
-        let levels = self.base.map_or(&[][..], |base| base.root.datom_levels());
-        let trees = levels.iter().skip(at).filter_map(|level| level.current[index as usize].as_ref());
-        trees.map(|tree| tree.span.added_max.0).max().unwrap_or(0)
+        self.base.map_or(0, |base| base.root.added_max(at, index))
     }
 
     /// Adapts the changes to AVET: drops the attributes that leave it, and collects all rows of those that are
@@ -349,7 +413,7 @@ impl<'j> Job<'j> {
         history: &mut Vec<FactChange>,
     ) -> Result<()> {
         let mut batch = Batch::new(None);
-        let mut scan = self.db.scan(&Range::attr(a), Columns::ALL);
+        let mut scan = to_the_end(self.db.scan(&Range::attr(a), Columns::ALL));
         while scan.next(&mut batch)? {
             current.extend(self.writer.pace.each(0..batch.rows).map(|row| FactChange {
                 e: batch.e[row],
@@ -361,7 +425,7 @@ impl<'j> Job<'j> {
             }));
         }
         for level in base.levels.iter() {
-            for found in level.history(Index::Aevt).leaves(&Range::attr(a)) {
+            for found in level.history(Index::Aevt).leaves(&Range::attr(a)).complete() {
                 let (leaf, rows) = found?;
                 history.extend(self.writer.pace.each(rows).map(|row| FactChange::row(&leaf, row)));
             }
@@ -369,6 +433,7 @@ impl<'j> Job<'j> {
         Ok(())
     }
 
+    /// The root, without its oldest tree of client ids.
     fn root(
         &mut self,
         lineage: Lineage,
@@ -377,7 +442,6 @@ impl<'j> Job<'j> {
         avet: &FxHashSet<AttrId>,
     ) -> Result<Root> {
         let stats = self.stats(changes)?;
-        let ids = self.ids()?;
         Ok(Root {
             t: self.db.basis(),
             lineage: lineage.0,
@@ -396,7 +460,7 @@ impl<'j> Job<'j> {
                 self.removal,
                 self.partial,
             )?,
-            ids,
+            ids: None,
             levels,
         })
     }
@@ -413,7 +477,7 @@ impl<'j> Job<'j> {
         }
     }
 
-    fn stats(&self, changes: &TreeChanges) -> Result<Stats> {
+    fn stats(&mut self, changes: &TreeChanges) -> Result<Stats> {
         let mut stats = self.base.map_or_else(Stats::default, |base| (*base.stats).clone());
         for change in self.writer.pace.each(&changes.current) {
             match change.live {
@@ -423,31 +487,10 @@ impl<'j> Job<'j> {
             }
         }
         if let Some(removal) = self.removal {
-            removal.settle_stats(self.db, &self.gone, &mut stats)?;
+            removal.settle_stats(&mut self.writer, self.db, changes, &mut stats)?;
         }
         Ok(stats)
     }
-
-    /// The tree of client ids.
-    fn ids(&mut self) -> Result<Option<TreeRef>> {
-        let mut ids = Vec::new();
-        for t in self.writer.pace.each(self.db.base_t().0 + 1..=self.db.basis().0).map(T) {
-            ids.extend(self.db.transaction(t)?.and_then(|row| row.client_id).map(|id| (t, id)));
-        }
-        client_ids(&mut self.writer, self.base, ids)
-    }
-}
-
-/// The tree of client ids of `base`, with those of later transactions.
-fn client_ids(writer: &mut Writer<'_>, base: Option<&Base>, ids: Vec<(T, u128)>) -> Result<Option<TreeRef>> {
-    let change = |(t, id): (T, u128)| {
-        let (e, a) = (crate::EntityId::of_tx(t).0, crate::segment::base::CLIENT_ID);
-        FactChange { e, a, v: Value::Uuid(id.into()), live: Some(t.0), ended: 0, known: false }
-    };
-    let changes: Vec<FactChange> = writer.pace.each(ids).map(change).collect();
-    let old = base.map(|base| (base.ids(), base.root.ids.as_ref()));
-    let stream = ChangeStream::of(Index::Avet, false, &changes, &writer.pace)?;
-    merge::merge(writer, old, stream, &DroppedRows::default())
 }
 
 /// Opens the database that a job wrote.

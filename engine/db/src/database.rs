@@ -8,9 +8,11 @@
 mod actor;
 mod changes;
 mod composites;
+pub(crate) mod entity_scans;
 mod excised;
 mod filter;
 pub(crate) mod filtered_scan;
+pub(crate) mod log_ahead;
 pub(crate) mod log_scan;
 mod maintenance;
 mod open;

@@ -5,16 +5,18 @@
 //! excision, or before the t that the excision specifies. Selecting the facts requires no lookups, because the writer
 //! adds all required information to the transaction.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::Result;
+use crate::datoms::codec::Reader;
 use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::value::{Value, ValueRef, ValueType};
 use crate::schema::built_in::{FIRST_ELEMENT, attr};
 use crate::schema::{Attribute, Schema, TupleKind};
-use crate::transaction::TxBody;
+use crate::transaction::{EncodedDatoms, TxBody};
 
 /// The attributes that describe an excision.
 pub(crate) const TERMS: [AttrId; 5] =
@@ -40,6 +42,60 @@ pub(crate) struct Excision {
     references: FxHashMap<AttrId, TupleSlots>,
     /// the removed retractions from the cutoff up to `t`, once they have been read from the log
     pub(crate) retractions: OnceLock<FxHashSet<Datom>>,
+}
+
+/// A superset of the facts that some excisions name. Testing a fact does not depend on their number.
+#[derive(Default)]
+pub(crate) struct Suspects {
+    entities: FxHashSet<EntityId>,
+    /// the attributes that are excised from all entities
+    attributes: FxHashSet<AttrId>,
+    references: FxHashSet<AttrId>,
+}
+
+impl Suspects {
+    pub(crate) fn of(excisions: &[Arc<Excision>]) -> Suspects {
+        let mut all = Suspects::default();
+        for excision in excisions {
+            all.entities.extend(excision.entities.iter().chain(&excision.of));
+            all.attributes.extend(excision.attributes.keys().filter(|_| excision.of.is_none()));
+            all.references.extend(excision.references.keys());
+        }
+        all
+    }
+
+    /// False if no excision names the fact.
+    pub(crate) fn includes(&self, e: EntityId, a: AttrId, v: ValueRef<'_>) -> bool {
+        self.includes_all(e, a)
+            || (self.references.contains(&a) && refers(v, TupleSlots::MAX, |e| self.entities.contains(&e)))
+    }
+
+    fn includes_all(&self, e: EntityId, a: AttrId) -> bool {
+        self.entities.contains(&e) || self.attributes.contains(&a)
+    }
+
+    /// False if an encoded transaction has no suspect, no tempid of one, and no retraction of a fact that it asserts
+    /// again. Decodes only the values that can be references.
+    pub(crate) fn may_be_in(&self, body: &[u8]) -> Result<bool> {
+        let (mut reader, mut found) = (Reader::new(body), false);
+        let mut datoms = EncodedDatoms::after_tempids(&mut reader, |e| found |= self.entities.contains(&e))?;
+        // The last entity and attribute with a retraction, and its encoded value unless there were several.
+        let mut retracted: Option<(_, Option<&[u8]>)> = None;
+        while !found && let Some((e, a, added)) = datoms.next(&mut reader)? {
+            let rest = reader.rest();
+            found = match self.references.contains(&a) {
+                true => reader.with_value(|v| self.includes(e, a, v))?,
+                false => reader.skip_value().map(|()| self.includes_all(e, a))?,
+            };
+            let value = &rest[..rest.len() - reader.left()];
+            match retracted.filter(|(place, _)| *place == (e, a)) {
+                Some((_, only)) if added => found |= only.is_none_or(|only| only == value),
+                earlier if !added => retracted = Some(((e, a), earlier.is_none().then_some(value))),
+                _ => {}
+            }
+        }
+        Ok(found)
+    }
 }
 
 impl Excision {

@@ -70,12 +70,22 @@ pub use value::{Value, ValueRef, ValueType};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::build::bulk::{Loader, Scratch};
-    pub use crate::database::filtered_scan::{never_retracts, scan_in_any_order, scan_log};
+    pub use crate::database::entity_scans::{ranges_ahead, scan_entities};
+    pub use crate::database::filtered_scan::{never_retracts, scan_in_any_order, scan_log, to_the_end};
+    pub use crate::database::log_ahead::LogAhead;
     pub use crate::database::log_scan::{LogSelection, Transactions, log_size};
     pub use crate::database::recording::{shorten_to_page, unrecorded};
     pub use crate::database::search::SearchScope;
     pub use crate::notation::intended_literal;
+    pub use crate::scan::ranges_ahead::RangesAhead;
     pub use crate::schema::references::reference_property;
+    pub use crate::segment::attempt::{
+        Attempts, attempt_has_missed, fetches_started, in_series, outside_attempt, overlapped,
+    };
+    pub use crate::segment::attempt::{attempted, unless_missed};
+    pub use crate::segment::simulated::SimulatedRemote;
+    pub use crate::segment::succession::{Succession, leaves_of};
+    pub use crate::text::words::without_case_and_accents;
     pub use crate::tx::revert::log_scans::{LogScans, with_cancellable_scans};
 
     /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.
@@ -91,6 +101,12 @@ pub mod internal {
         sink: &mut dyn crate::build::SegmentSink,
     ) -> crate::Result<crate::segment::Hash> {
         crate::build::build_replayed(db, source, build, lineage, sink)
+    }
+
+    /// Whether a root has several levels of client ids, so that earlier releases cannot open it.
+    #[must_use]
+    pub fn has_id_levels(root: &crate::segment::Root) -> bool {
+        root.has_id_levels()
     }
 
     /// Whether a database has ever declared a checked reference, so that earlier releases cannot open it.

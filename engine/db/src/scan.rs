@@ -13,6 +13,7 @@ pub(crate) mod fold;
 mod level_endings;
 pub(crate) mod merge;
 mod patch;
+pub(crate) mod ranges_ahead;
 pub(crate) mod run_cursor;
 mod split;
 pub(crate) mod stepwise;
@@ -35,7 +36,6 @@ use crate::datoms::order::Index;
 use crate::datoms::range::{Columns, Key, PackedBatch, Range};
 use crate::novelty::LayerView;
 use crate::novelty::fold_cache::FoldEntry;
-use crate::segment::zone::Zone;
 use crate::sources::Sources;
 use by_value::ByValue;
 use cursor::Cursor;
@@ -44,7 +44,7 @@ use merge::Merge;
 use patch::{Patch, ScannedAttribute};
 use run_cursor::RunCursor;
 use transaction_table::{TableColumn, TableCursor};
-use tree::TreeCursor;
+use tree::{ScanHints, TreeCursor};
 use weave::Weave;
 use whole_attribute::{BestSource, WholeAttribute, WholeAttributeScan};
 
@@ -55,8 +55,7 @@ pub(crate) const SOURCE_ROWS: usize = 8;
 pub(crate) struct ViewScan<'a> {
     sources: &'a Sources,
     columns: Columns,
-    /// the values that the reader needs; others may be skipped
-    pub(crate) wanted: Option<Zone>,
+    pub(crate) hints: ScanHints,
     /// the parts still to be opened, in reverse order
     parts: SmallVec<[RangePart; 1]>,
     open: OpenScan,
@@ -108,7 +107,7 @@ impl<'a> ViewScan<'a> {
             _ => smallvec![RangePart::Merge(range.clone())],
         };
         parts.reverse();
-        ViewScan { sources, columns, wanted: None, parts, open: OpenScan::Nothing, fold: None }
+        ViewScan { sources, columns, hints: ScanHints::default(), parts, open: OpenScan::Nothing, fold: None }
     }
 
     /// Refills `batch` (cleared first) with at most [`crate::range::BATCH_ROWS`] rows; false at the end.
@@ -125,7 +124,7 @@ impl<'a> ViewScan<'a> {
             }
             let Some(part) = self.parts.pop() else { return Ok(batch.rows > 0) };
             (self.open, self.fold) = match part {
-                RangePart::Merge(range) => open(self.sources, &range, self.wanted)?,
+                RangePart::Merge(range) => open(self.sources, &range, self.hints)?,
                 RangePart::ByValue(a, range) => (OpenScan::ByValue(by_value(self.sources, a, &range)?), None),
             };
         }
@@ -133,11 +132,7 @@ impl<'a> ViewScan<'a> {
 }
 
 /// Opens the best source for `range`. If all sources must be read, also returns the fold entry that could replace them.
-fn open(
-    sources: &Sources,
-    range: &Range,
-    wanted: Option<Zone>,
-) -> Result<(OpenScan, Option<Arc<FoldEntry>>)> {
+fn open(sources: &Sources, range: &Range, hints: ScanHints) -> Result<(OpenScan, Option<Arc<FoldEntry>>)> {
     let window = sources.window();
     let attribute = scanned_attribute(sources, range, &window);
     let mut fold = None;
@@ -158,7 +153,7 @@ fn open(
             }
         }
     }
-    Ok((every_source(sources, range, attribute, &window, wanted)?, fold))
+    Ok((every_source(sources, range, attribute, &window, hints)?, fold))
 }
 
 /// Reads `range` from a fold and the changes since.
@@ -178,17 +173,23 @@ fn every_source(
     range: &Range,
     attribute: Option<ScannedAttribute>,
     window: &Window,
-    wanted: Option<Zone>,
+    hints: ScanHints,
 ) -> Result<OpenScan> {
     // The bootstrap datoms are also in the trees, so they are merged with them rather than applied to them.
     let (bootstrap, novelty) = sources.layers.split_at(1);
     let mut cursors: Vec<Cursor> =
         open_runs(bootstrap, range, window).into_iter().map(Cursor::SortedRun).collect();
-    for (tree, role) in sources.trees(range.index, window) {
-        cursors.extend(TreeCursor::open(tree, role, window, range, wanted).map(Cursor::Tree));
+    let trees = sources.trees(range.index, window);
+    for (tree, role) in &trees {
+        let Some(mut cursor) = TreeCursor::open(tree, *role, window, range, hints) else { continue };
+        if trees.len() > 1 {
+            cursor.read_ahead();
+        }
+        cursors.push(Cursor::Tree(cursor));
     }
     for column in TableColumn::ALL {
-        cursors.extend(TableCursor::open(sources, column, window, range)?.map(Cursor::Table));
+        let cursor = TableCursor::open(sources, column, window, range)?;
+        cursors.extend(cursor.map(|cursor| Cursor::Table(cursor.hinted(hints))));
     }
     let mut runs = open_runs(novelty, range, window).into_iter();
     let Some(attribute) = attribute.filter(|_| cursors.iter().all(Cursor::nets_alone)) else {
@@ -240,7 +241,7 @@ fn by_value(sources: &Sources, a: AttrId, range: &Range) -> Result<ByValue> {
     let mut scan = ViewScan {
         sources,
         columns: Columns::ALL,
-        wanted: None,
+        hints: ScanHints::COMPLETE,
         parts: smallvec![RangePart::Merge(Range::attr(a))],
         open: OpenScan::Nothing,
         fold: None,

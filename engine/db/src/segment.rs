@@ -7,10 +7,13 @@
 //!
 //! Reading order: [`envelope`] (the common header), [`leaf`] (datoms as columns, using `packed`, `texts`, `stream` and
 //! `key_index`), [`inner`] (directories), [`tree`] (an open tree) and [`port`] (the source of segments).
+//! `read_ahead` and `attempt` overlap the fetches of a read.
 
+pub(crate) mod attempt;
 pub mod base;
 pub(crate) mod boundary;
 mod decimals;
+pub(crate) mod directories;
 mod encoded;
 pub mod envelope;
 pub mod hash;
@@ -22,13 +25,16 @@ pub mod log_leaf;
 pub mod log_tree;
 pub(crate) mod packed;
 pub mod port;
+pub(crate) mod read_ahead;
 pub mod root;
 pub mod schema_segment;
 pub(crate) mod selection;
 pub mod sep;
+pub(crate) mod simulated;
 pub(crate) mod sketch;
 pub mod stats;
 pub(crate) mod stream;
+pub(crate) mod succession;
 pub(crate) mod symbols;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -40,6 +46,7 @@ pub(crate) mod zone;
 use std::sync::Arc;
 
 pub use base::{Base, Level};
+pub use directories::Directories;
 pub use envelope::{Build, FORMAT_VERSION, Kind};
 pub use hash::Hash;
 pub use inner::{Entry, Inner, Span};
@@ -47,7 +54,8 @@ pub use leaf::{Leaf, MAX_LEAF_ROWS};
 pub use log_leaf::LogLeaf;
 pub use log_tree::LogTree;
 pub(crate) use port::CountingPort;
-pub use port::{MemoryPort, Reads, SegmentPort};
+pub use port::{Fetch, FetchHint, MemoryPort, Reads, SegmentPort};
+pub(crate) use read_ahead::ReadAhead;
 pub use root::{LevelRef, Root};
 pub use schema_segment::SchemaSegment;
 pub use sep::Edge;

@@ -33,6 +33,10 @@ impl SegmentSink for PortSink<'_> {
     fn accepts_word_indexes(&self) -> bool {
         true
     }
+
+    fn accepts_id_levels(&self) -> bool {
+        true
+    }
 }
 
 /// Applies the transaction in `text`.

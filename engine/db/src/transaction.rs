@@ -131,7 +131,7 @@ impl TxBody {
         if bytes.first() != Some(&EXCISED) {
             return Ok(false);
         }
-        let TxHead { t, tempids, .. } = read_head(&mut Reader::new(bytes), true)?;
+        let TxHead { t, tempids, .. } = read_head(&mut Reader::new(bytes), None)?;
         let last = tempids.last().filter(|tempid| is_change_count(tempid, t));
         let count = last.and_then(|(name, _)| name.strip_prefix(CHANGE_COUNT)?.parse().ok());
         Ok(count.is_none() || count != Some(TxBody::decode(bytes)?.change_count()))
@@ -185,7 +185,7 @@ impl TxBody {
     pub fn decode(bytes: &[u8]) -> Result<TxBody> {
         let mut reader = Reader::new(bytes);
         let TxHead { t, instant, client_id, request_hash, next_counter, tempids, datom_count } =
-            without_change_count(bytes, read_head(&mut reader, true)?);
+            without_change_count(bytes, read_head(&mut reader, None)?);
         let datoms = read_datoms(&mut reader, t, datom_count)?;
         if reader.left() > 0 {
             return Err(damaged("trailing bytes after the datoms"));
@@ -198,7 +198,7 @@ impl TxBody {
     /// # Errors
     /// As [`TxBody::decode`], except that corruption in the datoms is not detected.
     pub fn head(bytes: &[u8]) -> Result<TxHead> {
-        Ok(without_change_count(bytes, read_head(&mut Reader::new(bytes), true)?))
+        Ok(without_change_count(bytes, read_head(&mut Reader::new(bytes), None)?))
     }
 
     /// BLAKE3 of [`TxBody::encode`].
@@ -232,7 +232,15 @@ pub(crate) struct EncodedDatoms {
 impl EncodedDatoms {
     /// Moves `reader` from the start of a transaction to its first datom.
     pub(crate) fn open(reader: &mut Reader<'_>) -> Result<EncodedDatoms> {
-        Ok(EncodedDatoms { left: read_head(reader, false)?.datom_count, before: None })
+        EncodedDatoms::after_tempids(reader, |_| {})
+    }
+
+    /// As [`EncodedDatoms::open`], and calls `visit` with the entity of each tempid.
+    pub(crate) fn after_tempids(
+        reader: &mut Reader<'_>,
+        mut visit: impl FnMut(EntityId),
+    ) -> Result<EncodedDatoms> {
+        Ok(EncodedDatoms { left: read_head(reader, Some(&mut visit))?.datom_count, before: None })
     }
 
     /// The entity and the attribute of the next datom, and whether it is asserted. Its value follows in `reader`.
@@ -254,7 +262,8 @@ impl EncodedDatoms {
     }
 }
 
-fn read_head(reader: &mut Reader<'_>, with_tempids: bool) -> Result<TxHead> {
+/// With `skipped`, the entities of the tempids are passed to it instead of returned.
+fn read_head(reader: &mut Reader<'_>, mut skipped: Option<&mut dyn FnMut(EntityId)>) -> Result<TxHead> {
     let format = reader.u8()?;
     if ![FORMAT, EXCISING, EXCISED, REFERENCING].contains(&format) {
         let message = format!("transaction format {format} is not supported");
@@ -270,10 +279,9 @@ fn read_head(reader: &mut Reader<'_>, with_tempids: bool) -> Result<TxHead> {
     let (request_hash, next_counter) = (reader.u64()?, reader.varint()?);
     let mut tempids = Vec::new();
     for _ in 0..reader.count(2)? {
-        if with_tempids {
-            tempids.push((reader.text()?.into(), entity(reader.varint()?)?));
-        } else {
-            reader.blob().and_then(|_| reader.varint())?;
+        match &mut skipped {
+            Some(visit) => visit(EntityId(reader.blob().and_then(|_| reader.varint())?)),
+            None => tempids.push((reader.text()?.into(), entity(reader.varint()?)?)),
         }
     }
     let datom_count = reader.count(3)?;

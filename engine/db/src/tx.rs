@@ -5,6 +5,7 @@
 //! rejected or a read from the store fails. It always terminates: limits bound the expansion, and all later stages are
 //! linear in its size.
 
+mod ahead;
 mod delete;
 mod ensure;
 mod excise;

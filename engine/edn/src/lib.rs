@@ -28,4 +28,11 @@ pub use writer::write;
 pub mod internal {
     pub use crate::plural::counted;
     pub use crate::warning::{WARNING, WarningCode};
+
+    /// The inverse of [`crate::instant::civil_from_days`].
+    #[inline]
+    #[must_use]
+    pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
+        crate::instant::days_from_civil(year, month, day)
+    }
 }

@@ -8,6 +8,8 @@ use annals_db::reads::{ReadSet, Recorder};
 use annals_db::{AttrId, Db};
 use annals_edn::{Edn, Keyword, Node};
 use annals_query::Explanation;
+use annals_query::ast::FindShape;
+use annals_query::internal::has_windows;
 
 use crate::Result;
 use crate::answer::Answer;
@@ -61,9 +63,13 @@ fn why_unsliced(
     let query = &prepared.checked().query;
     Some(match prepared.partitioning_column() {
         None if query.aggregates() => ("aggregate", "it has an aggregate"),
+        None if has_windows(query) => ("aggregate", "it has a window"),
         None if query.limit.is_some() || query.offset > 0 => ("limit", "it has a limit or an offset"),
         None if !query.order_by.is_empty() => ("order", "it has :order-by"),
-        None => ("limit", "it returns only the first row"),
+        None if matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple) => {
+            ("limit", "it returns only the first row")
+        }
+        None => ("order", "its rows are sorted by an optional value"),
         Some(_) if part.found <= slice_rows * 2 => ("small", "it is not larger than one slice"),
         Some(_) if part.whole_up_to == 0 => ("order", "its rows are not sorted by an entity"),
         Some(_) => ("reads", "each slice would read too much of it"),

@@ -6,10 +6,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use annals_db::{AttrId, Batch, Columns, CompactSort, Db, EntityId, Range, ValueRef};
+use annals_db::internal::scan_entities;
+use annals_db::{AttrId, Columns, CompactSort, Db, EntityId, ValueRef};
 use annals_edn::{Code, Edn, Error};
 use annals_query::ast::FindElem;
 use annals_query::functions::{Aggregate, Function};
+use annals_query::internal::with_all_rows;
 use annals_query::{Argument, DatumColumn, Governor, Pattern, Prepared, Pull, QueryCtx, RowBatch, Shaper};
 
 use crate::Result;
@@ -149,8 +151,12 @@ impl Subject {
         let Some((prepared, arguments)) = self.query() else { return Ok(Found::default()) };
         let column = prepared.partitioning_column();
         let mut found = Found { keys: column.map(|_| Vec::new()), ..Found::default() };
-        let mut rows =
-            prepared.run_within(arguments, context.query, window.clone(), context.limits.plan_seed)?;
+        let mut rows = with_all_rows(prepared.run_within(
+            arguments,
+            context.query,
+            window.clone(),
+            context.limits.plan_seed,
+        )?);
         while let Some(mut batch) = rows.next()? {
             let keys: Option<Vec<u64>> = column.and_then(|at| ids(&batch.columns[at]).collect());
             match (keys, &mut found.keys) {
@@ -297,25 +303,19 @@ fn add_entities(slice: &mut Slice, db: &Db, entities: &[u64], context: &Context<
     if db.view().history {
         return Err(Error::new(Code::InvalidView, "a scope cannot be read from a history view"));
     }
-    let mut batch = Batch::new(None);
-    for entities in entities.chunks(ENTITY_BATCH) {
-        db.will_read(entities)?;
-        for e in entities.iter().copied().map(EntityId) {
-            let mut scan = db.scan(&Range::entity(e), Columns::A.with(Columns::V));
-            while scan.next(&mut batch)? {
-                for (row, a) in batch.a.iter().enumerate() {
-                    let Some(attribute) = db.schema().attribute(AttrId(*a)) else { continue };
-                    slice.push_value(ValueRef::Ref(e));
-                    slice.push_value(ValueRef::Keyword(attribute.ident.as_str()));
-                    slice.push_value(batch.v.get(row));
-                    slice.end_row(e.0);
-                }
-                if slice.len() > context.limits.rows || slice.size() > MAX_SLICE_BYTES {
-                    return context.check(slice.len(), slice.size());
-                }
-            }
+    scan_entities(db, entities, None, Columns::A.with(Columns::V), |number, batch| {
+        let e = EntityId(entities[number]);
+        for (row, a) in batch.a.iter().enumerate() {
+            let Some(attribute) = db.schema().attribute(AttrId(*a)) else { continue };
+            slice.push_value(ValueRef::Ref(e));
+            slice.push_value(ValueRef::Keyword(attribute.ident.as_str()));
+            slice.push_value(batch.v.get(row));
+            slice.end_row(e.0);
         }
-        context.check(slice.len(), slice.size())?;
-    }
-    Ok(())
+        if (number + 1).is_multiple_of(ENTITY_BATCH) {
+            context.check(slice.len(), slice.size())?;
+        }
+        Ok(slice.len() <= context.limits.rows && slice.size() <= MAX_SLICE_BYTES)
+    })?;
+    context.check(slice.len(), slice.size())
 }

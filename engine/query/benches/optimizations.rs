@@ -1,4 +1,4 @@
-//! Measures each optimization on the query that it exists for, and prints the table of docs/design/planning.md.
+//! Measures each optimization on the query that it exists for, and prints a table. See docs/design/planning.md.
 //!
 //!     cargo bench -p annals-query --bench optimizations [-- NAME...]
 
@@ -8,6 +8,7 @@
 #[allow(dead_code, reason = "the tests use the rest")]
 mod random;
 #[path = "../tests/engine/segments.rs"]
+#[allow(dead_code, reason = "the tests use the rest")]
 mod segments;
 #[path = "../tests/engine/optimizations/shop.rs"]
 mod shop;

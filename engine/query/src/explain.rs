@@ -180,7 +180,9 @@ fn inner(step: &Step) -> Vec<(String, &Pipeline, VarSet)> {
             vec![(label.to_owned(), &step.body, seeded(&step.join, step.seed))]
         }
         StepKind::Exists(exists) => branches(&exists.bodies, &seeded(&exists.join, exists.seed)),
-        StepKind::Union(union) => branches(&union.branches, &seeded(&union.bound, union.seed)),
+        StepKind::Union(union) | StepKind::Optional(union, _) => {
+            branches(&union.branches, &seeded(&union.bound, union.seed))
+        }
         StepKind::Fixpoint(fix) => {
             let rule = |rule: &crate::plan::steps::FixpointRule| match rule.delta {
                 Some(delta) => format!("into table {}, for new rows of table {delta}", rule.table),
@@ -361,10 +363,7 @@ impl<'a> Explain<'a> {
 
     fn sorted_by(&self, query: &Query) -> String {
         let name = |key: &crate::syntax::ast::OrderKey| {
-            let var = match query.find.elements.get(key.column) {
-                Some(elem) => elem.var(),
-                None => query.with[key.column - query.find.elements.len()],
-            };
+            let var = query.sorted_var(key.column);
             format!("{}{}", self.names.of(var), if key.descending { " descending" } else { "" })
         };
         let keys: Vec<String> = query.order_by.iter().map(name).collect();

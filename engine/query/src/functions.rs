@@ -2,7 +2,7 @@
 //!
 //! Reading order: [`names`] (name resolution), [`scalar`] and the files by topic (scalar functions), [`refusal`]
 //! (errors and limits), [`callee`] (function arguments), [`database`] (functions that read a database), [`batch`]
-//! (calls on columns), [`kernels`] (calls on typed columns) and [`aggregate`]. A program adds
+//! (calls on columns), [`kernels`] (calls on typed columns), [`aggregate`] and [`window`]. A program adds
 //! its own functions with [`register`].
 //!
 //! Names are resolved when a query is parsed, so a call needs no lookup at run time. A failed call marks its row
@@ -11,6 +11,7 @@
 pub(crate) mod aggregate;
 mod batch;
 mod bits;
+mod calendar;
 mod callee;
 mod collections;
 mod conditionals;
@@ -40,6 +41,8 @@ mod tests;
 mod text;
 mod text_builder;
 mod vectors;
+pub(crate) mod window;
+pub(crate) mod zones;
 
 use annals_db::Db;
 use annals_edn::{Code, Edn, Error};
@@ -54,6 +57,7 @@ pub use registered::{has_registered, register};
 pub(crate) use callee::{check as check_callee, makes as makes_callee};
 pub(crate) use database::{get_else_column, no_transactions};
 pub(crate) use decimals::{MATH_CONTEXT, constant as decimal_constant};
+pub(crate) use names::PERCENTILE;
 pub(crate) use text::plain as plain_text;
 
 /// The result of a function for one row.

@@ -17,7 +17,8 @@ pub trait Governor: Sync {
     /// Blocks until the query may hold `bytes` in total, or cancels it.
     fn reserve(&self, bytes: usize);
 
-    /// Whether the query may start helper threads, for which its own thread then waits.
+    /// Whether the query may use helper threads, for which its own thread then waits. If this becomes false while it has
+    /// helpers, the query frees their memory and starts again on one thread.
     fn allows_helpers(&self) -> bool {
         true
     }

@@ -50,10 +50,15 @@ pub use values::identify as resolve;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::database_hooks::truncated_pulls::with_truncated_pulls;
+    #[cfg(not(target_family = "wasm"))]
+    pub use crate::functions::zones::zone_data_version;
     pub use crate::optimizations::{OPTIMIZATIONS, without_optimizations};
     pub use crate::prepared::bounded_page::bound_page;
-    pub use crate::prepared::query_warnings;
+    pub use crate::prepared::{annotation, query_warnings};
     pub use crate::pull::entity::entities_until;
+    pub use crate::pull::run::PullBatches;
+    pub use crate::result::rows::complete::{next_rows, with_all_rows, with_limit};
+    pub use crate::syntax::constructs::{binding_clauses, has_windows};
     pub use crate::syntax::parse::sql::read_query;
     pub use crate::warnings::MAX_WARNINGS;
     pub use crate::warnings::pulls::{ATTRIBUTE_ID, locate_truncation, pattern_warnings};

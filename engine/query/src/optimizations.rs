@@ -1,7 +1,7 @@
 //! The table of optimizations, with a switch and a counter for each. Only tests and benchmarks use those.
 //!
-//! An optimization changes the work of a query, and never its rows. A new one needs an entry here, a query in
-//! `tests/engine/optimizations/queries.edn` that triggers it, and its gain in docs/design/planning.md.
+//! An optimization changes the work of a query, and never its rows. A new one needs an entry here, and a query in
+//! `tests/engine/optimizations/queries.edn` that triggers it.
 
 use std::cell::Cell;
 
@@ -93,7 +93,7 @@ optimizations! {
     TenantSample "tenant-sample",
     /// Evaluates a subquery for many rows in one run.
     BatchedSubqueries "batched-subqueries",
-    /// Discards the rows after the limit of each group early in such a run.
+    /// Discards the rows after the limit of each group early, in such a run or in a window.
     GroupLimit "group-limit",
     /// Joins the result of a subquery or a list as columns.
     SubqueryJoin "subquery-join",

@@ -16,14 +16,16 @@ pub(crate) mod prepared_cell;
 mod shared_plans;
 pub(crate) mod size;
 
+use std::any::Any;
 use std::ops::RangeInclusive;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};
 
+use annals_db::internal::unless_missed;
 use annals_db::segment::Reads;
 use annals_edn::{Code, Edn, Error, Node as Form, Span};
 
 use crate::explain::{Actual, Explain, Explanation, Inner, Planned};
-use crate::plan::logical::lower::lower;
 use crate::plan::logical::point_query::is_point;
 use crate::plan::logical::{Call, CallArg, LogicalPlan};
 use crate::plan::result_order::WantedOrder;
@@ -68,10 +70,12 @@ pub struct Prepared {
     page: Option<WantedOrder>,
     /// its likely mistakes, analyzed on first use
     checks: OnceLock<QueryChecks>,
+    /// see [`annotation`]
+    annotation: OnceLock<Box<dyn Any + Send + Sync + UnwindSafe + RefUnwindSafe>>,
 }
 
 annals_db::thread_safe! {
-    Prepared: checked, logic, shapes, stored, plans, point, resources, fixed_bytes, bounded, page, checks
+    Prepared: checked, logic, shapes, stored, plans, point, resources, fixed_bytes, bounded, page, checks, annotation
 }
 
 impl Prepared {
@@ -80,7 +84,7 @@ impl Prepared {
     /// # Errors
     /// Any error that can be detected before execution, with a span and a hint.
     pub fn new(query: &Edn, args: &[Argument]) -> Result<Prepared, Error> {
-        let prepared = Prepared::of(parsed(query, args)?, args)?;
+        let prepared = unless_missed(Prepared::of(parsed(query, args)?, args))?;
         Ok(Prepared { fixed_bytes: prepared.fixed_bytes + size::compiled_bytes(query), ..prepared })
     }
 
@@ -101,9 +105,12 @@ impl Prepared {
             checked => (checked?, Vec::new()),
         };
         let checked = Arc::new(checked);
-        let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
+        let logic = Arc::new(bind::lowered(&checked, args, true)?);
         let mut shapes = shapes(&parsed, args, depends_on_facts);
         counts.into_iter().for_each(|(input, count)| shapes[input] = ArgumentShape::Count(count));
+        for input in logic.nullable.inputs.iter().filter(|input| **input < args.len()) {
+            shapes[*input] = ArgumentShape::Optional { is_nil: args[*input].is_nil() };
+        }
         recent.into_iter().for_each(|input| shapes[input].require_since());
         let point = is_point(&logic);
         let forms = shapes.iter().map(|shape| match shape {
@@ -125,6 +132,7 @@ impl Prepared {
             bounded: OnceLock::new(),
             page: None,
             checks: OnceLock::new(),
+            annotation: OnceLock::new(),
         })
     }
 
@@ -205,17 +213,23 @@ impl Prepared {
     }
 
     /// The `:find` element by which the rows are sorted first, if the result is the concatenation of the results for
-    /// consecutive ranges of its values. An aggregate, `:order-by`, a limit or an offset prevents that.
+    /// consecutive ranges of its values. An aggregate, a window, `:order-by`, a limit or an offset prevents that, and so
+    /// does a first column that may be nil.
     #[must_use]
     pub fn partitioning_column(&self) -> Option<usize> {
         let query = &self.checked.query;
         let is_whole = query.aggregates()
+            || !self.logic.stages.is_empty()
             || !query.order_by.is_empty()
             || query.limit.is_some()
             || query.offset > 0
             || matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let lead = query.basis()[self.checked.canonical.first().filter(|_| !is_whole)?.column];
-        query.find.elements.iter().position(|element| element.var() == lead)
+        query
+            .find
+            .elements
+            .iter()
+            .position(|element| element.var() == lead && !self.logic.nullable.vars.has(lead))
     }
 
     /// Like [`Prepared::run`], but may skip reading for rows whose [`Prepared::partitioning_column`] is an entity id
@@ -360,6 +374,18 @@ impl Prepared {
 #[must_use]
 pub fn query_warnings((prepared, text): (&Prepared, &str), args: &[Argument]) -> Vec<Error> {
     prepared.checks.get_or_init(|| QueryChecks::new(&prepared.checked, text, args)).warnings(args)
+}
+
+/// What a higher layer derives from `prepared` and the schemas that it fits, with `derive` on first use.
+///
+/// # Panics
+/// If an earlier call had another type.
+pub fn annotation<T: Any + Send + Sync + UnwindSafe + RefUnwindSafe>(
+    prepared: &Prepared,
+    derive: impl FnOnce() -> T,
+) -> &T {
+    let annotation: &dyn Any = &**prepared.annotation.get_or_init(|| Box::new(derive()));
+    annotation.downcast_ref().expect("only one type is attached")
 }
 
 /// The plan of the nested query in `call`, based on the arguments that are known before execution.

@@ -7,7 +7,7 @@
 pub mod entity;
 pub mod index;
 mod layout;
-mod run;
+pub(crate) mod run;
 #[cfg(test)]
 mod tests;
 mod xform;

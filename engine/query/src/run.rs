@@ -3,12 +3,13 @@
 //! Reading order: [`budget`] (resource limits), [`meter`] (measurements), [`context`] (shared state), [`nested`]
 //! (nested queries), [`paced`] (cancellation checks) and [`pipeline`], followed by the steps: [`lookup`], [`join`],
 //! [`row_steps`], [`exists`], [`union`], [`closure`] and [`fixpoint`]. [`resources`] are shared by all queries of a
-//! process. [`parallel`] distributes one query across cores, using [`shared_tables`].
+//! process. [`parallel`] distributes one query across cores, using [`shared_tables`] and [`crew_memory`].
 
 mod adjacency_lists;
 pub(crate) mod budget;
 pub(crate) mod closure;
 pub(crate) mod context;
+mod crew_memory;
 pub(crate) mod exists;
 mod failures;
 pub(crate) mod fixpoint;
@@ -27,3 +28,4 @@ pub(crate) mod resources;
 pub(crate) mod row_steps;
 pub(crate) mod shared_tables;
 pub(crate) mod union;
+mod window;

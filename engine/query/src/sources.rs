@@ -65,6 +65,8 @@ pub(crate) struct ScanRequest {
     pub identity: bool,
     /// rows before this value of the index's leading free component may be skipped
     pub start: Option<Datum>,
+    /// the caller reads all rows, so their segments can be fetched together
+    pub is_complete: bool,
     /// restricts the scan to one of the parts from [`Source::split`]
     pub part: Option<Box<Range>>,
     /// a position, and the entity ids outside of which its rows may be skipped

@@ -1,39 +1,41 @@
-//! The port of a store: a cache of decoded segments, bounded in bytes. Concurrent reads of a segment share one fetch.
+//! The port of a store: a cache of decoded segments, bounded in bytes, in front of its sources.
 
+pub(crate) mod excision;
+pub(crate) mod fetcher;
 mod memory;
 mod memory_only;
-mod policy;
+pub(crate) mod policy;
+pub(crate) mod warming;
 
-use std::collections::{HashMap, HashSet};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use annals_db::segment::port::missing;
-use annals_db::segment::{Base, Hash, Segment, SegmentPort};
-use annals_db::{Db, Incarnation, Lineage, T};
+use annals_db::segment::{Base, Directories, Fetch, FetchHint, Hash, Segment, SegmentPort};
+use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
 use crate::backend::Backend;
-use crate::backend::remote::{MAX_CONCURRENT, is_outage};
 use crate::damage::{Suspects, is_damage};
 use crate::disk::CachedFiles;
 pub use crate::disk::DiskCache;
 use crate::remote_segments::{self, RemoteSegments};
-use crate::spans::FetchSpan;
-use crate::traffic::{Event, Origin, Wait, came, happened};
+use crate::spans;
+use crate::traffic::{self, Event, Origin, came, happened};
 use crate::watchdog::{self, Watchdog};
+use fetcher::{Fetched, Fetcher};
 use memory::MemoryCache;
 pub use memory_only::MemoryOnly;
 use policy::Residents;
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
-/// The number of prefetch threads for remote segments.
-const AHEAD_THREADS: usize = 4;
-/// The capacity of the prefetch queue. Segments that do not fit are fetched when they are read.
-const AHEAD_QUEUE: usize = 64;
+/// The most segments that are fetched ahead at once from a bucket, a web server or other nodes.
+const REMOTE_THREADS: usize = 64;
+/// The same for a member's directory, which may be on a network volume.
+const LOCAL_THREADS: usize = 8;
 /// The size of the memory cache divided by this is that of the stored bytes that are kept for repairs.
 const SPARE_SHARE: u64 = 32;
 /// The memory of such an entry, apart from the segment.
@@ -57,8 +59,7 @@ impl Default for Caches {
 /// Segments of a store, verified and decoded.
 pub struct CachedPort {
     shelf: Arc<CacheTiers>,
-    /// the prefetch queue, if segments are remote
-    ahead: Option<SyncSender<Hash>>,
+    fetcher: Arc<Fetcher>,
 }
 
 struct CacheTiers {
@@ -132,8 +133,14 @@ impl CachedPort {
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|shelf| shelf.strong_count() > 0);
         all.push(Arc::downgrade(&shelf));
-        let ahead = (shelf.others.is_some() || !is_near).then(|| fetch_ahead(&shelf));
-        Ok(CachedPort { shelf, ahead })
+        let threads = match is_near {
+            true => usize::from(shelf.others.is_some()) * LOCAL_THREADS,
+            false => REMOTE_THREADS,
+        };
+        let tiers = shelf.clone();
+        let source = move |hash: &Hash, is_passing| tiers.fetch(hash, is_passing);
+        let fetcher = Fetcher::new(Box::new(source), shelf.cache.clone(), threads);
+        Ok(CachedPort { shelf, fetcher })
     }
 
     /// After an excision, evicts from the disk cache the segments of this database that `base` does not need, or all
@@ -142,10 +149,7 @@ impl CachedPort {
     /// # Errors
     /// None.
     pub fn tidy(&self, base: &Base) -> Result<()> {
-        let Some(disk) = &self.shelf.disk else { return Ok(()) };
-        if !Db::open(base.clone()).last_excision().is_ok_and(|t| t == T(0)) {
-            disk.tidy(base.incarnation(), &base.reachable().unwrap_or_default().into_iter().collect());
-        }
+        excision::tidy_among(self, base, &|_| false);
         Ok(())
     }
 
@@ -196,32 +200,22 @@ pub fn open_root(
 }
 
 impl CacheTiers {
-    /// Reads one segment. Concurrent reads of it share one fetch.
-    fn one(&self, hash: &Hash) -> Result<Arc<Segment>> {
-        if let Some(known) = self.cache.get(hash) {
-            came(Origin::Memory, 0);
-            return Ok(known);
-        }
-        MemoryOnly::check_fetch()?;
-        let _span = FetchSpan::begin();
-        self.cache.load(hash, || self.fetch(hash))
-    }
-
-    fn fetch(&self, hash: &Hash) -> Result<Arc<Segment>> {
-        let _waiting = Wait::Fetch.begin();
-        if let Some(kept) = self.disk.as_ref().and_then(|disk| disk.get(hash)) {
-            return Ok(Arc::new(kept));
+    /// Reads one segment from the nearest source that has it.
+    fn fetch(&self, hash: &Hash, is_passing: bool) -> Result<Fetched> {
+        if let Some((kept, bytes)) = self.disk.as_ref().and_then(|disk| disk.get(hash)) {
+            return Ok((Arc::new(kept), Origin::Disk, bytes));
         }
         let own = match &self.backend {
             Some(backend) => self.read(backend, *hash),
             None => Err(missing(hash)),
         };
-        let own = own.and_then(|(stored, origin)| self.take(hash, &stored, origin));
+        let own = own.and_then(|(stored, origin)| self.take(hash, &stored, origin, is_passing));
         match (own, &self.others) {
             (Err(error), Some(others)) if error.code() != Code::FormatUnsupported => {
-                self.fetch_elsewhere(&**others, hash, error).map(Arc::new)
+                let (stored, origin) = self.fetch_elsewhere(&**others, hash, error)?;
+                self.take(hash, &stored, origin, is_passing)
             }
-            (own, _) => own.map(Arc::new),
+            (own, _) => own,
         }
     }
 
@@ -235,25 +229,18 @@ impl CacheTiers {
             let mut found = remote_segments::fetch(&**self.others.as_ref()?, &[hash]).ok()?;
             found.find(|(found, _)| *found == hash).map(|(_, stored)| Ok((stored, Origin::Remote)))
         };
-        self.unless_hung(backend, 1, read).or_else(elsewhere).unwrap_or_else(|| read(&**backend))
-    }
-
-    /// Runs an operation on this many `segments` of the backend. Returns `None` if it hangs and there are other sources.
-    fn unless_hung<T: Send + 'static>(
-        &self,
-        backend: &Arc<dyn Backend>,
-        segments: usize,
-        work: impl FnOnce(&dyn Backend) -> T + Send + 'static,
-    ) -> Option<T> {
         if self.others.is_none() {
-            return Some(work(&**backend));
+            return read(&**backend);
         }
-        let (backend, rounds) = (Arc::clone(backend), segments.div_ceil(MAX_CONCURRENT) as u32);
-        self.watchdog.run(watchdog::TIMEOUT * rounds, move || work(&*backend))
+        let watched = Arc::clone(backend);
+        // Concurrent downloads share their link, so a slow one does not mean that the bucket hangs.
+        let progress = || if backend.is_afar() { traffic::downloaded() } else { 0 };
+        let own = self.watchdog.run_with_progress(watchdog::TIMEOUT, progress, move || read(&*watched));
+        own.or_else(elsewhere).unwrap_or_else(|| read(&**backend))
     }
 
     /// Fetches a segment that the backend has failed to return with `error`.
-    fn fetch_elsewhere(&self, others: &RemoteSegments, hash: &Hash, error: Error) -> Result<Segment> {
+    fn fetch_elsewhere(&self, others: &RemoteSegments, hash: &Hash, error: Error) -> Result<(Bytes, Origin)> {
         if let Some(backend) = self.backend.as_ref().filter(|_| is_damage(&error)) {
             self.suspects.add(*hash, &error);
             if error.code() == Code::DataLoss {
@@ -262,12 +249,12 @@ impl CacheTiers {
             }
         }
         if let Some(stored) = self.spare(hash) {
-            return self.take(hash, &stored, Origin::Memory);
+            return Ok((stored, Origin::Memory));
         }
         let found = remote_segments::fetch(others, &[*hash]);
         let mut found = found.map_err(|remote| self.suspects.unresolved(hash, &error, remote))?;
         let (_, stored) = found.find(|(found, _)| found == hash).ok_or(error)?;
-        self.take(hash, &stored, Origin::Remote)
+        Ok((stored, Origin::Remote))
     }
 
     fn spare(&self, hash: &Hash) -> Option<Bytes> {
@@ -279,105 +266,79 @@ impl CacheTiers {
     }
 
     /// Decodes a fetched segment, and stores it in the disk cache, if there is one.
-    fn take(&self, hash: &Hash, stored: &Bytes, origin: Origin) -> Result<Segment> {
+    fn take(&self, hash: &Hash, stored: &Bytes, origin: Origin, is_passing: bool) -> Result<Fetched> {
         let segment = Segment::decode(hash, stored).inspect_err(|_| happened(Event::Damaged, 1))?;
         came(origin, stored.len());
         if let Some(disk) = &self.disk {
-            disk.put(*hash, stored);
+            disk.put(*hash, stored, is_passing);
         }
         if !matches!(segment, Segment::Leaf(_) | Segment::LogLeaf(_))
             && let Some(mut spares) = self.lock_spares()
         {
             // A response may be part of a larger buffer.
-            spares.insert(*hash, Bytes::copy_from_slice(stored), (stored.len() + SPARE_ENTRY_BYTES) as u64);
+            spares.insert(
+                *hash,
+                Bytes::copy_from_slice(stored),
+                (stored.len() + SPARE_ENTRY_BYTES) as u64,
+                false,
+            );
         }
-        Ok(segment)
+        Ok((Arc::new(segment), origin, stored.len()))
+    }
+}
+
+impl CachedPort {
+    fn one(&self, hash: &Hash) -> Result<Arc<Segment>> {
+        if let Some(known) = self.shelf.cache.get(hash) {
+            came(Origin::Memory, 0);
+            spans::count(Origin::Memory);
+            return Ok(known);
+        }
+        MemoryOnly::check_fetch()?;
+        self.fetcher.get(hash)
     }
 
-    /// Fetches those of `hashes` that are remote and not cached, in one batch.
-    fn fetch_many(&self, hashes: &[Hash]) -> Result<HashMap<Hash, Arc<Segment>>> {
-        let is_at_hand =
-            |hash: &Hash| self.cache.contains(hash) || self.disk.as_ref().is_some_and(|disk| disk.has(hash));
-        let mut wanted: Vec<Hash> = hashes.iter().filter(|hash| !is_at_hand(hash)).copied().collect();
-        let _span = (wanted.len() > 1).then(FetchSpan::begin);
-        let (mut stored, _waiting) = (Vec::new(), (wanted.len() > 1).then(|| Wait::Fetch.begin()));
-        if wanted.len() > 1
-            && let Some(backend) = &self.backend
-        {
-            if backend.is_afar() {
-                let names = wanted.clone();
-                let Some(read) = self.unless_hung(backend, names.len(), move |it| it.read(&names)) else {
-                    return Ok(self.fetch_many_remotely(&wanted));
-                };
-                for (hash, read) in std::mem::take(&mut wanted).into_iter().zip(read) {
-                    match read {
-                        Ok(read) => stored.push((hash, read, Origin::Store)),
-                        // Fetching these one by one would wait for the deadline once for each.
-                        Err(error) if is_outage(&error) && self.others.is_none() => return Err(error),
-                        Err(error) if is_outage(&error) => wanted.push(hash),
-                        Err(_) => {}
-                    }
-                }
-            } else if self.others.is_some() {
-                let names = wanted.clone();
-                let Some(here) = self.unless_hung(backend, names.len(), move |it| it.have(&names)) else {
-                    return Ok(self.fetch_many_remotely(&wanted));
-                };
-                let mut here = here?.into_iter();
-                wanted.retain(|_| here.next() == Some(false));
-            } else {
-                wanted.clear();
+    /// As [`SegmentPort::get`], within a read of this many segments.
+    pub(crate) fn get_in_series(&self, hashes: &[Hash], series: usize) -> Result<Vec<Arc<Segment>>> {
+        let mut hint = FetchHint::default();
+        hint.series = series;
+        let (mut segments, mut unstarted) = (Vec::with_capacity(hashes.len()), hashes.iter().enumerate());
+        let mut window: VecDeque<(usize, Arc<dyn Fetch>)> = VecDeque::new();
+        for (at, hash) in hashes.iter().enumerate() {
+            while window.back().is_none_or(|(_, fetch)| window.len() < fetch.allowance().min(REMOTE_THREADS))
+                && let Some((later, hash)) = unstarted.next()
+            {
+                window.extend(self.fetch_ahead(hash, hint).map(|fetch| (later, fetch)));
             }
+            segments.push(self.one(hash)?);
+            window.pop_front_if(|(fetched, _)| *fetched == at);
         }
-        if wanted.len() > 1
-            && let Some(others) = &self.others
-        {
-            let is_outage = self.backend.as_ref().is_some_and(|backend| backend.is_afar());
-            let found = remote_segments::fetch(&**others, &wanted).map_err(|remote| match is_outage {
-                true => remote,
-                false => self.suspects.unresolved(&wanted[0], &missing(&wanted[0]), remote),
-            })?;
-            stored.extend(found.map(|(hash, stored)| (hash, stored, Origin::Remote)));
-        }
-        Ok(self.take_many(stored))
+        Ok(segments)
     }
 
-    /// Fetches what the other sources have of `hashes`, while the backend hangs.
-    fn fetch_many_remotely(&self, hashes: &[Hash]) -> HashMap<Hash, Arc<Segment>> {
-        let found = self.others.as_ref().and_then(|others| remote_segments::fetch(&**others, hashes).ok());
-        self.take_many(
-            found.into_iter().flatten().map(|(hash, stored)| (hash, stored, Origin::Remote)).collect(),
-        )
-    }
-
-    /// Decodes and caches fetched segments. The caller fetches a corrupt one again, from any source.
-    fn take_many(&self, stored: Vec<(Hash, Bytes, Origin)>) -> HashMap<Hash, Arc<Segment>> {
-        let taken = stored.into_iter().filter_map(|(hash, stored, origin)| {
-            let segment = Arc::new(self.take(&hash, &stored, origin).ok()?);
-            self.cache.insert(hash, &segment);
-            Some((hash, segment))
-        });
-        taken.collect()
+    fn should_fetch_ahead(&self, hash: &Hash) -> bool {
+        self.fetcher.fetches_ahead() && !MemoryOnly::is_active() && !self.shelf.cache.contains(hash)
     }
 }
 
 impl SegmentPort for CachedPort {
     fn get(&self, hashes: &[Hash]) -> Result<Vec<Arc<Segment>>> {
-        let shelf = &*self.shelf;
-        let taken = match hashes {
-            [_, _, ..] if self.ahead.is_some() && !MemoryOnly::is_active() => shelf.fetch_many(hashes)?,
-            _ => HashMap::new(),
-        };
-        let one = |hash: &Hash| taken.get(hash).cloned().map_or_else(|| shelf.one(hash), Ok);
-        hashes.iter().map(one).collect()
+        if let [hash] = hashes {
+            return Ok(vec![self.one(hash)?]);
+        }
+        self.get_in_series(hashes, 0)
     }
 
     fn prefetch(&self, hashes: &[Hash]) {
-        let Some(ahead) = &self.ahead else { return };
-        for hash in hashes.iter().filter(|hash| !self.shelf.cache.contains(hash)) {
-            // If the queue is full, the reader fetches the segment itself.
-            let _ = ahead.try_send(*hash);
-        }
+        hashes.iter().filter(|hash| self.should_fetch_ahead(hash)).for_each(|hash| self.fetcher.hint(hash));
+    }
+
+    fn fetch_ahead(&self, hash: &Hash, hint: FetchHint) -> Option<Arc<dyn Fetch>> {
+        if self.should_fetch_ahead(hash) { Some(self.fetcher.start(hash, hint)) } else { None }
+    }
+
+    fn directories(&self) -> Option<&Arc<Directories>> {
+        Some(&self.shelf.cache.directories)
     }
 
     fn grown(&self, hash: &Hash) {
@@ -389,25 +350,8 @@ impl SegmentPort for CachedPort {
     }
 }
 
-/// Starts the prefetch threads, which exit when the port is dropped.
-fn fetch_ahead(shelf: &Arc<CacheTiers>) -> SyncSender<Hash> {
-    let (sender, announced) = sync_channel(AHEAD_QUEUE);
-    let announced = Arc::new(Mutex::new(announced));
-    for _ in 0..AHEAD_THREADS {
-        let (announced, shelf) = (announced.clone(), Arc::downgrade(shelf));
-        let work = move || while fetch_next(&announced, &shelf) {};
-        if let Err(error) = std::thread::Builder::new().name("annals-ahead".to_owned()).spawn(work) {
-            // Without prefetch threads, readers fetch segments themselves.
-            drop(error);
-        }
+impl Drop for CachedPort {
+    fn drop(&mut self) {
+        self.fetcher.close();
     }
-    sender
-}
-
-fn fetch_next(announced: &Mutex<Receiver<Hash>>, shelf: &Weak<CacheTiers>) -> bool {
-    let next = announced.lock().unwrap_or_else(PoisonError::into_inner).recv();
-    let (Ok(hash), Some(shelf)) = (next, shelf.upgrade()) else { return false };
-    // Any error is reported when the segment is actually read.
-    let _ = shelf.one(&hash);
-    true
 }

@@ -17,11 +17,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_db::Incarnation;
-use annals_db::segment::{Hash, Segment, SegmentPort};
+use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::backend::{self, Listed};
+use crate::cache::fetcher::Background;
 use crate::inventory;
 use crate::parallel::for_each;
 use crate::store::Store;
@@ -192,6 +193,7 @@ impl Store {
         quiet: Duration,
         dry_run: bool,
     ) -> Result<Option<Collected>> {
+        let _background = Background::begin();
         let _alone = self.claims.collecting.lock().unwrap_or_else(PoisonError::into_inner);
         if self.claims.bringing.try_write().is_err() {
             return Ok(None);
@@ -297,7 +299,9 @@ impl Store {
         while !waiting.is_empty() {
             let (hashes, heights): (Vec<_>, Vec<_>) =
                 waiting.drain(waiting.len().saturating_sub(AT_A_TIME)..).unzip();
-            for ((segment, hash), height) in self.port.get(&hashes)?.iter().zip(hashes).zip(heights) {
+            for ((segment, hash), height) in
+                self.port.get_in_series(&hashes, usize::MAX)?.iter().zip(hashes).zip(heights)
+            {
                 let is_expected = match **segment {
                     Segment::Root(..) => height == u8::MAX,
                     Segment::Inner(_) => height < u8::MAX,
@@ -362,22 +366,24 @@ impl Store {
         let mut heights: HashMap<Hash, u8> = garbage.iter().map(|hash| (*hash, u8::MAX)).collect();
         let mut walk = Walk::new(idle);
         loop {
-            let mut some = walk.step(AT_A_TIME);
-            if some.is_empty() {
+            let mut level = walk.step(usize::MAX);
+            if level.is_empty() {
                 break;
             }
-            some.retain(|(hash, height)| match heights.get_mut(hash) {
+            level.retain(|(hash, height)| match heights.get_mut(hash) {
                 Some(known) => {
                     *known = *height;
                     *height > 0
                 }
                 None => false,
             });
-            let read = self.backend.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
-            for ((hash, height), read) in some.into_iter().zip(read) {
-                // The children of an unreadable node need no ordering.
-                if let Ok(directory) = read.and_then(|stored| Segment::decode(&hash, &stored)) {
-                    walk.descend(&directory, height);
+            for some in level.chunks(AT_A_TIME) {
+                let read = self.backend.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
+                for ((hash, height), read) in some.iter().zip(read) {
+                    // The children of an unreadable node need no ordering.
+                    if let Ok(directory) = read.and_then(|stored| Segment::decode(hash, &stored)) {
+                        walk.descend(&directory, *height);
+                    }
                 }
             }
         }

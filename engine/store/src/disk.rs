@@ -1,28 +1,32 @@
 //! A disk cache of remote segments, which survives restarts.
 //!
-//! The directory or any file in it may be lost at any time, and files are verified when they are read. Segments that
-//! are rarely read are evicted first.
+//! The directory or any file in it may be lost at any time, and files are verified when they are read. It has the
+//! eviction policy of the memory cache.
 
-use std::collections::HashSet;
-use std::fs::{self, File};
-use std::io::Read;
+mod excisions;
+
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
 use bytes::Bytes;
-use moka::notification::RemovalCause;
-use moka::sync::Cache;
 
 use crate::Result;
 use crate::backend::files::trouble;
+use crate::cache::policy::Residents;
 use crate::traffic::{Origin, Tier, came, evicted};
 use crate::watchdog::{TIMEOUT, Watchdog};
+use excisions::{Cleaned, Replaced};
 
 /// The prefix of temporary files, followed by a number.
 const DRAFT: &str = "draft-";
+/// The file with the hashes of the hot leaves, 32 bytes each.
+const HOT_LIST: &str = "hot-segments";
+/// The unit in which file systems allocate space.
+const BLOCK_BYTES: u64 = 4 << 10;
 
 /// The location and maximum size of a disk cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +39,26 @@ pub struct DiskCache {
 
 /// The files of one cache.
 pub(crate) struct CachedFiles {
-    folder: PathBuf,
-    /// by name: the size in KiB, and the database once a cleanup has read it from the file
-    sizes: Cache<Hash, (u32, Arc<OnceLock<Incarnation>>)>,
+    index: Arc<Index>,
+    capacity: u64,
     /// makes temporary names unique within the process
     next: AtomicU64,
+    cleaned: Mutex<Cleaned>,
     /// while the disk hangs, nothing is read from it or added to it
     pub(crate) watchdog: Watchdog,
+}
+
+/// The segments in a directory.
+struct Index {
+    folder: PathBuf,
+    files: Mutex<Residents<Hash, Arc<CachedFile>>>,
+    replaced: Replaced,
+}
+
+struct CachedFile {
+    hash: Hash,
+    /// its database, once a cleanup has read that from the file
+    writer: OnceLock<Incarnation>,
 }
 
 impl CachedFiles {
@@ -52,100 +69,128 @@ impl CachedFiles {
     pub(crate) fn open(config: &DiskCache) -> Result<CachedFiles> {
         let failed = |error: std::io::Error| trouble(&config.folder, &error);
         fs::create_dir_all(&config.folder).map_err(failed)?;
-        let backend = config.folder.clone();
-        let sizes = Cache::builder()
-            .max_capacity(config.bytes >> 10)
-            .weigher(|_: &Hash, entry: &(u32, _)| entry.0)
-            .eviction_listener(move |hash, _, cause| {
-                evicted(Tier::Disk, usize::from(cause == RemovalCause::Size));
-                // Two readers that fetch a segment concurrently both insert it; the file then belongs to the second
-                // entry.
-                if cause != RemovalCause::Replaced {
-                    // A file that cannot be removed is counted again at the next start.
-                    fs::remove_file(path(&backend, &hash)).unwrap_or_default();
-                }
-            })
-            .build();
+        let mut found = Vec::new();
         for entry in fs::read_dir(&config.folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if let (Some(hash), Ok(about)) = (Hash::from_hex(&name), entry.metadata()) {
-                sizes.insert(hash, (size(about.len()), Arc::default()));
+                found.push((about.modified().ok(), hash, about.len()));
             } else if name.strip_prefix(DRAFT).is_some_and(|number| number.parse::<u64>().is_ok()) {
                 fs::remove_file(entry.path()).unwrap_or_default();
             }
         }
-        Ok(CachedFiles {
-            folder: config.folder.clone(),
-            sizes,
-            next: AtomicU64::new(0),
-            watchdog: Watchdog::default(),
-        })
+        let files = Mutex::new(Residents::new(config.bytes));
+        let index = Index { folder: config.folder.clone(), files, replaced: Replaced::default() };
+        found.sort_unstable();
+        found.into_iter().for_each(|(_, hash, bytes)| index.add(hash, bytes, false));
+        let (next, watchdog) = Default::default();
+        let cleaned = Mutex::new(Cleaned::read(&config.folder));
+        Ok(CachedFiles { index: Arc::new(index), capacity: config.bytes, next, cleaned, watchdog })
     }
 
     /// Its size and capacity, in bytes.
     pub(crate) fn bytes(&self) -> [u64; 2] {
-        self.sizes.run_pending_tasks();
-        [self.sizes.weighted_size(), self.sizes.policy().max_capacity().unwrap_or(0)].map(|kib| kib << 10)
+        [self.index.files().weight(), self.capacity]
     }
 
-    pub(crate) fn has(&self, hash: &Hash) -> bool {
-        self.sizes.contains_key(hash)
+    #[cfg(test)]
+    fn has(&self, hash: &Hash) -> bool {
+        self.index.files().peek(hash).is_some()
     }
 
-    pub(crate) fn get(&self, hash: &Hash) -> Option<Segment> {
-        self.sizes.get(hash)?;
-        let read = self.read(hash)?.ok();
+    /// A segment, and its stored size.
+    pub(crate) fn get(&self, hash: &Hash) -> Option<(Segment, usize)> {
+        self.index.files().get(hash)?;
+        let read = self.read(path(&self.index.folder, hash))?.ok();
         let segment = read.and_then(|stored| {
             let segment = Segment::decode(hash, &stored).ok()?;
             came(Origin::Disk, stored.len());
-            Some(segment)
+            Some((segment, stored.len()))
         });
         if segment.is_none() {
-            self.sizes.invalidate(hash);
+            self.index.remove(hash);
         }
         segment
     }
 
     /// The stored bytes of a segment, if they are here and intact.
     pub(crate) fn stored(&self, hash: &Hash) -> Option<Bytes> {
-        self.read(hash)?.ok().filter(|stored| Hash::of(stored) == *hash).map(Bytes::from)
+        let stored = self.read(path(&self.index.folder, hash))?.ok()?;
+        (Hash::of(&stored) == *hash).then(|| stored.into())
+    }
+
+    /// Caches a segment, ignoring failures: nothing depends on it. `is_passing` if it is part of a long read.
+    pub(crate) fn put(&self, hash: Hash, stored: &Bytes, is_passing: bool) {
+        let (index, bytes) = (self.index.clone(), stored.len() as u64);
+        self.write(path(&self.index.folder, &hash), stored.clone(), move || {
+            index.add(hash, bytes, is_passing);
+            // In this order, a concurrent cleanup either sees the file or is seen here.
+            if index.replaced.has(&hash) {
+                index.remove(&hash);
+            }
+        });
+    }
+
+    /// Counts a segment as being in use.
+    pub(crate) fn protect(&self, hash: &Hash) {
+        self.index.files().protect(hash);
+    }
+
+    /// Makes a segment the first to be evicted.
+    pub(crate) fn retire(&self, hash: &Hash) {
+        self.index.files().retire(hash);
+    }
+
+    /// What [`CachedFiles::save_hot_list`] has saved.
+    pub(crate) fn hot_list(&self) -> Option<Vec<u8>> {
+        self.read(self.index.folder.join(HOT_LIST))?.ok()
+    }
+
+    /// Saves the hashes of the hot leaves, ignoring failures.
+    pub(crate) fn save_hot_list(&self, hashes: Bytes) {
+        self.write(self.index.folder.join(HOT_LIST), hashes, || {});
     }
 
     /// Returns `None` if the disk hangs.
-    fn read(&self, hash: &Hash) -> Option<std::io::Result<Vec<u8>>> {
-        let file = path(&self.folder, hash);
+    fn read(&self, file: PathBuf) -> Option<std::io::Result<Vec<u8>>> {
         self.watchdog.run(TIMEOUT, move || fs::read(file))
     }
 
-    /// Evicts the segments that a database wrote and that are not `needed`.
-    pub(crate) fn tidy(&self, incarnation: Incarnation, needed: &HashSet<Hash>) {
-        for (hash, (_, known)) in self.sizes.iter().filter(|(hash, _)| !needed.contains(&**hash)) {
-            let read = || writer(&path(&self.folder, &hash)).map(|found| known.get_or_init(|| found));
-            if known.get().or_else(read) == Some(&incarnation) {
-                self.sizes.invalidate(&*hash);
-            }
-        }
-        self.sizes.run_pending_tasks();
-    }
-
-    /// Caches a segment, ignoring failures: nothing depends on it.
-    pub(crate) fn put(&self, hash: Hash, stored: &Bytes) {
-        let draft = self.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
-        let (file, stored, sizes) = (path(&self.folder, &hash), stored.clone(), self.sizes.clone());
+    /// Replaces a file, and calls `on_success` even if that takes too long to wait for.
+    fn write(&self, file: PathBuf, content: Bytes, on_success: impl FnOnce() + Send + 'static) {
+        let draft = self.index.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
         self.watchdog.run(TIMEOUT, move || {
-            match fs::write(&draft, &stored).and_then(|()| fs::rename(&draft, file)) {
-                Ok(()) => sizes.insert(hash, (size(stored.len() as u64), Arc::default())),
+            match fs::write(&draft, &content).and_then(|()| fs::rename(&draft, file)) {
+                Ok(()) => on_success(),
                 Err(_) => fs::remove_file(&draft).unwrap_or_default(),
             }
         });
     }
 }
 
-fn writer(file: &Path) -> Option<Incarnation> {
-    let mut header = [0; 24];
-    File::open(file).and_then(|mut file| file.read_exact(&mut header)).ok()?;
-    writer_of(&header)
+impl Index {
+    /// Records a file of this size, and deletes those that it displaces.
+    fn add(&self, hash: Hash, bytes: u64, is_passing: bool) {
+        let file = Arc::new(CachedFile { hash, writer: OnceLock::new() });
+        let displaced =
+            self.files().insert(hash, file, bytes.max(1).next_multiple_of(BLOCK_BYTES), is_passing);
+        evicted(Tier::Disk, displaced.len());
+        displaced.iter().for_each(|file| self.delete(&file.hash));
+    }
+
+    fn remove(&self, hash: &Hash) {
+        self.files().remove(hash);
+        self.delete(hash);
+    }
+
+    /// A file that cannot be deleted is counted again at the next start.
+    fn delete(&self, hash: &Hash) {
+        fs::remove_file(path(&self.folder, hash)).unwrap_or_default();
+    }
+
+    fn files(&self) -> MutexGuard<'_, Residents<Hash, Arc<CachedFile>>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The database incarnation in a segment's header; see docs/format.md.
@@ -157,40 +202,46 @@ fn path(folder: &Path, hash: &Hash) -> PathBuf {
     folder.join(hash.to_hex())
 }
 
-/// A file size in KiB, at least 1.
-fn size(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX).max(1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// A segment of some kilobytes; its name is right, and nobody reads it.
     fn segment(number: u8) -> (Hash, Bytes) {
-        let stored = Bytes::from(vec![number; 10 << 10]);
+        let stored = Bytes::from(vec![number; 12 << 10]);
         (Hash::of(&stored), stored)
     }
 
     #[test]
     fn it_keeps_to_its_bounds_and_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let config = DiskCache { folder: dir.path().join("cache"), bytes: 100 << 10 };
+        let config = DiskCache { folder: dir.path().join("cache"), bytes: 120 << 10 };
         let files = || fs::read_dir(&config.folder).unwrap().count();
         let kept = CachedFiles::open(&config).unwrap();
         for number in 0..50 {
             let (hash, stored) = segment(number);
-            kept.put(hash, &stored);
-            kept.sizes.run_pending_tasks();
-            assert!(files() <= 10, "{} files of 10 KiB", files());
+            kept.put(hash, &stored, false);
+            assert!(files() <= 10, "{} files of 12 KiB", files());
         }
         let left = files();
         assert!(left >= 5);
         drop(kept);
         fs::write(config.folder.join("draft-7"), "cut off").unwrap();
         let kept = CachedFiles::open(&config).unwrap();
-        kept.sizes.run_pending_tasks();
-        assert_eq!((kept.sizes.entry_count(), files()), (left as u64, left));
+        assert_eq!((kept.index.files().values().count(), files()), (left, left));
+    }
+
+    #[test]
+    fn a_long_read_leaves_the_other_segments_and_replaced_ones_go_first() {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = CachedFiles::open(&DiskCache { folder: dir.path().into(), bytes: 768 << 10 }).unwrap();
+        let put = |(hash, stored), is_passing| kept.put(hash, &stored, is_passing);
+        let is_there = |number| path(dir.path(), &segment(number).0).exists();
+        (0..50).for_each(|number| put(segment(number), false));
+        kept.retire(&segment(49).0);
+        (50..=255).for_each(|number| put(segment(number), true));
+        assert!((0..49).all(is_there) && !is_there(49));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 64);
     }
 
     #[test]
@@ -208,26 +259,9 @@ mod tests {
         let kept = CachedFiles::open(&DiskCache { folder: dir.path().into(), bytes: 1 << 20 }).unwrap();
         let (hash, stored) = segment(1);
         for _ in 0..2 {
-            kept.put(hash, &stored);
+            kept.put(hash, &stored, false);
         }
-        kept.sizes.run_pending_tasks();
         assert_eq!(fs::read(path(dir.path(), &hash)).unwrap(), stored);
-    }
-
-    #[test]
-    fn what_a_database_needs_no_more_goes() {
-        let dir = tempfile::tempdir().unwrap();
-        let kept = CachedFiles::open(&DiskCache { folder: dir.path().into(), bytes: 1 << 20 }).unwrap();
-        let segments = [1, 1, 2].map(|number| {
-            let (mut stored, count) = (vec![number; 100], kept.sizes.iter().count());
-            stored[99] = count as u8;
-            let (hash, stored) = (Hash::of(&stored), Bytes::from(stored));
-            kept.put(hash, &stored);
-            hash
-        });
-        let one = Incarnation(u128::from_le_bytes([1; 16]));
-        kept.tidy(one, &[segments[0]].into_iter().collect());
-        assert_eq!(segments.map(|hash| path(dir.path(), &hash).exists()), [true, false, true]);
     }
 
     #[test]
@@ -235,7 +269,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let kept = CachedFiles::open(&DiskCache { folder: dir.path().into(), bytes: 1 << 20 }).unwrap();
         let (hash, stored) = segment(1);
-        kept.put(hash, &stored);
+        kept.put(hash, &stored, false);
         assert!(kept.has(&hash));
         assert!(kept.get(&hash).is_none(), "these bytes are no segment");
         assert!(!kept.has(&hash));

@@ -5,9 +5,13 @@
 //! interrupted fill resumes. A thorough fill does not rely on this, and checks every segment. A segment that a
 //! read has found corrupt is replaced in either case.
 
+mod batches;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
+use annals_db::build::SegmentSink;
 use annals_db::segment::port::missing;
 use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
@@ -17,10 +21,11 @@ use crate::Result;
 use crate::backend::Backend;
 use crate::cache::CachedPort;
 use crate::damage::is_damage;
-use crate::remote_segments::{self, RemoteSegments};
+use crate::remote_segments::RemoteSegments;
+use batches::{Batch, fetch_ahead};
 
-/// The number of segments requested at a time.
-const BATCH: usize = 32;
+/// How often a slow copy makes its leaves durable, so that little is fetched again after an interruption.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Segments by name, each with its height.
 type SegmentHeights = BTreeMap<Hash, u8>;
@@ -83,17 +88,11 @@ pub(crate) fn fill(
         let lacking = fill.check(level, &mut below)?;
         written.extend(lacking.iter().map(|(hash, _)| *hash));
         let mut fetched = Vec::new();
-        for wanted in lacking.chunks(BATCH) {
-            let left = fill.fetch(wanted, |hash, height, stored, segment| {
-                if height == 0 {
-                    return sink.put(hash, &stored);
-                }
-                below.extend(segment.names(height));
-                fetched.push((hash, stored));
-                Ok(())
-            })?;
-            gap = gap.or(left);
-        }
+        let left = fill.fetch(&lacking, &mut *sink, |hash, height, stored, segment| {
+            below.extend(segment.names(height));
+            fetched.push((hash, stored));
+        })?;
+        gap = gap.or(left);
         directories.push(fetched);
         level = below;
     }
@@ -120,23 +119,24 @@ fn expect_readable(backend: &dyn Backend, written: &[Hash]) -> Result<()> {
     ))
 }
 
-/// Reads and verifies a segment from the backend.
-pub(crate) fn read(backend: &dyn Backend, hash: &Hash) -> Result<Segment> {
-    let stored = backend.read(&[*hash]).pop().ok_or_else(|| missing(hash))??;
-    Segment::decode(hash, &stored)
-}
-
 impl Fill<'_> {
     /// Returns the segments of `level` that must be fetched, and adds the children of those that it reads to `below`.
     fn check(&mut self, level: SegmentHeights, below: &mut SegmentHeights) -> Result<Vec<(Hash, u8)>> {
         let (backend, suspects, mut lacking) = (self.backend, self.port.suspects(), Vec::new());
         let here = backend.have(&level.keys().copied().collect::<Vec<_>>())?;
+        let mut unverified = Vec::new();
         for ((hash, height), is_here) in level.into_iter().zip(here) {
             if !is_here {
                 lacking.push((hash, height));
             } else if (self.thorough && (height > 0 || backend.verifies_leaves())) || suspects.contains(&hash)
             {
-                match read(backend, &hash) {
+                unverified.push((hash, height));
+            }
+        }
+        for some in unverified.chunks(backend.concurrency()) {
+            let read = backend.read(&Vec::from_iter(some.iter().map(|(hash, _)| *hash)));
+            for (&(hash, height), stored) in some.iter().zip(read) {
+                match stored.and_then(|stored| Segment::decode(&hash, &stored)) {
                     Ok(segment) => {
                         suspects.remove(&hash);
                         below.extend(segment.names(height));
@@ -165,34 +165,34 @@ impl Fill<'_> {
         Ok(())
     }
 
-    /// Fetches and verifies the available segments of `wanted` and passes them to `take`. Returns one that no source
-    /// has, if any.
+    /// Fetches and verifies the available segments of `wanted`. Writes the leaves to `sink`, and passes the others to
+    /// `take`. Returns one that no source has, if any.
     fn fetch(
         &self,
         wanted: &[(Hash, u8)],
-        mut take: impl FnMut(Hash, u8, Bytes, Segment) -> Result<()>,
+        sink: &mut dyn SegmentSink,
+        mut take: impl FnMut(Hash, u8, Bytes, Segment),
     ) -> Result<Option<Hash>> {
-        let mut left: SegmentHeights = wanted.iter().copied().collect();
-        let mut accept = |left: &mut SegmentHeights, hash: Hash, stored: Bytes| {
-            let Some(height) = left.remove(&hash) else { return Ok(()) };
-            let segment = Segment::decode(&hash, &stored)?;
-            take(hash, height, stored, segment)
-        };
-        for (hash, _) in wanted {
-            self.port.cached_bytes(hash).map_or(Ok(()), |stored| accept(&mut left, *hash, stored))?;
-        }
-        let remote = Vec::from_iter(left.keys().copied());
-        let Some(first) = remote.first() else { return Ok(None) };
-        let failure = match remote_segments::fetch(self.others, &remote) {
-            Ok(mut found) => {
-                found.try_for_each(|(hash, stored)| accept(&mut left, hash, stored)).map(|()| None)?
+        let (mut gap, mut flushed_at) = (None, Instant::now());
+        fetch_ahead(self.port, self.others, wanted, |Batch { found, left, failure }| {
+            for (hash, height, stored) in found {
+                let segment = Segment::decode(&hash, &stored)?;
+                if height == 0 { sink.put(hash, &stored)? } else { take(hash, height, stored, segment) }
             }
-            Err(error) => Some(self.port.suspects().unresolved(first, &self.error(first), error)),
-        };
-        if self.thorough {
-            left.keys().for_each(|hash| self.port.suspects().confirm(*hash));
-        }
-        failure.map_or(Ok(left.into_keys().next()), Err)
+            let suspects = self.port.suspects();
+            let failure = left.first().zip(failure);
+            let failure = failure.map(|(first, error)| suspects.unresolved(first, &self.error(first), error));
+            if self.thorough {
+                left.iter().for_each(|hash| suspects.confirm(*hash));
+            }
+            if failure.is_some() || flushed_at.elapsed() >= FLUSH_INTERVAL {
+                sink.flush()?;
+                flushed_at = Instant::now();
+            }
+            gap = gap.or(left.first().copied());
+            failure.map_or(Ok(()), Err)
+        })?;
+        Ok(gap)
     }
 
     /// Why the backend does not provide a segment.

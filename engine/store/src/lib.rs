@@ -30,6 +30,7 @@
 //! the wait for a hung disk. `ownership` has the files by which the copies of a cluster notice each other.
 //! [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
 //! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
+//! `transfer` finds and reads lists of segments for another process.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
 
 // Retries and the counters of requests are used only by the remote backends.
@@ -57,6 +58,7 @@ mod spans;
 pub mod standalone;
 pub mod store;
 pub mod traffic;
+mod transfer;
 pub mod walk;
 mod watchdog;
 
@@ -84,6 +86,9 @@ pub use walk::Walk;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::backend::remote::is_outage;
+    pub use crate::cache::excision::tidy_among;
+    pub use crate::cache::fetcher::Background;
+    pub use crate::cache::warming::{HotList, SAMPLE_INTERVAL, Warmer, cache_of, carry_over};
     pub use crate::collect::unpublished::{
         LOAD_BUILDS, Upload, claimed_roots, expire_uploads, last_possible_base, with_complete_root,
     };
@@ -93,8 +98,9 @@ pub mod internal {
     };
     pub use crate::ownership::{LeaderMark, OwnerFiles, RootFile};
     pub use crate::probe::check_disk_cache;
-    pub use crate::repair::{register_root, repair, serve};
+    pub use crate::repair::{register_root, repair, serve_all};
     pub use crate::standalone::log::load::{base_of_load, load};
+    pub use crate::transfer::{has_all, reachable, stored_anywhere};
 }
 
 // Paths that earlier releases exported.

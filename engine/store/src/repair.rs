@@ -14,12 +14,26 @@ use crate::store::Store;
 ///
 /// # Errors
 /// The segment is corrupt or unreadable. The store has failed, so that it is unknown whether it has the segment.
-pub fn serve(store: &Store, hash: &Hash) -> Result<Option<Bytes>> {
+pub(crate) fn serve(store: &Store, hash: &Hash) -> Result<Option<Bytes>> {
     if store.is_absent_for(hash)? {
         let is_unmounted = !store.is_own() && store.has_known_databases();
         return if is_unmounted { Err(backend::out_of_reach("the configured location")) } else { Ok(None) };
     }
-    let error = match store.read_verified(hash) {
+    or_cached(store, hash, store.read_verified(hash))
+}
+
+/// What `serve` returns for each segment. The requests to a bucket are concurrent.
+#[must_use]
+pub fn serve_all(store: &Store, hashes: &[Hash]) -> Vec<Result<Option<Bytes>>> {
+    if !store.backend.is_afar() {
+        return hashes.iter().map(|hash| serve(store, hash)).collect();
+    }
+    let read = hashes.iter().zip(store.backend.read(hashes));
+    read.map(|(hash, read)| or_cached(store, hash, store.checked(hash, read))).collect()
+}
+
+fn or_cached(store: &Store, hash: &Hash, read: Result<Bytes>) -> Result<Option<Bytes>> {
+    let error = match read {
         Err(error) if is_damage(&error) => error,
         read => return read.map(Some),
     };

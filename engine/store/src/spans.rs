@@ -31,7 +31,6 @@ thread_local! {
 struct Reads {
     /// By origin.
     segments: [i64; TIERS.len()],
-    bytes: usize,
     fetch_spans: u32,
 }
 
@@ -61,44 +60,33 @@ impl Drop for Scope<'_> {
 }
 
 /// Counts a segment that this thread has read.
-pub(crate) fn count(origin: Origin, bytes: usize) {
+pub(crate) fn count(origin: Origin) {
     if let Some(mut reads) = READS.get() {
         reads.segments[origin as usize] += 1;
-        reads.bytes += bytes;
         READS.set(Some(reads));
     }
 }
 
-/// A wait for segments that are not in memory, which ends when this is dropped.
-pub(crate) struct FetchSpan {
-    span: Span,
-    before: Reads,
-}
+/// A wait for a segment that is not in memory, which ends when this is dropped.
+pub(crate) struct FetchSpan(Span);
 
 impl FetchSpan {
     /// `None` unless this thread's reads are traced and the limit allows another span.
     pub(crate) fn begin() -> Option<Self> {
         let before = READS.get().filter(|reads| reads.fetch_spans < MAX_FETCH_SPANS)?;
         READS.set(Some(Reads { fetch_spans: before.fetch_spans + 1, ..before }));
-        let span = tracing::info_span!(
+        Some(Self(tracing::info_span!(
             target: SPAN_TARGET,
             "segment fetch",
             annals.cache.tier = Empty,
             annals.segments = Empty,
             annals.bytes = Empty,
-        );
-        Some(Self { span, before })
+        )))
     }
-}
 
-impl Drop for FetchSpan {
-    fn drop(&mut self) {
-        let Some(after) = READS.get() else { return };
-        let read = |origin: Origin| after.segments[origin as usize] - self.before.segments[origin as usize];
-        // A thread that waited for the fetch of another one has read nothing itself.
-        let farthest = TIERS.iter().rfind(|(origin, ..)| read(*origin) > 0);
-        self.span.record("annals.cache.tier", farthest.map(|(_, name, _)| *name));
-        self.span.record("annals.segments", TIERS.iter().map(|(origin, ..)| read(*origin)).sum::<i64>());
-        self.span.record("annals.bytes", (after.bytes - self.before.bytes).cast_signed());
+    /// Ends it with a segment of this stored size.
+    pub(crate) fn end(self, origin: Origin, bytes: usize) {
+        self.0.record("annals.cache.tier", TIERS[origin as usize].1);
+        self.0.record("annals.segments", 1_i64).record("annals.bytes", bytes.cast_signed());
     }
 }

@@ -27,10 +27,11 @@ use crate::inventory;
 use crate::location::{Address, Location};
 #[doc(hidden)]
 pub use crate::location::{directory, url_of};
-use crate::remote_segments::{self, Name, RemoteSegments};
+use crate::remote_segments::{Name, RemoteSegments};
 use crate::sink::Sink;
 use crate::standalone::{self, Standalone};
 use crate::traffic::{Event, happened};
+use crate::transfer;
 use crate::walk::{AT_A_TIME, Walk};
 
 /// A store of segments and roots. Clones share it.
@@ -39,7 +40,7 @@ pub struct Store {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) port: Arc<CachedPort>,
     /// for a member's own store: the source of missing segments
-    others: Option<Arc<RemoteSegments>>,
+    pub(crate) others: Option<Arc<RemoteSegments>>,
     /// for a shared store: the source of segments that were written before the cluster used this store
     lenders: Option<Arc<RemoteSegments>>,
     pub(crate) claims: Arc<Claims>,
@@ -218,18 +219,7 @@ impl Store {
     /// Whether an intact copy of a segment is here. If so, it is retained for a day, so that the caller can rely on it.
     #[must_use]
     pub fn has(&self, hash: &Hash) -> bool {
-        self.has_claiming(hash, || self.claims.claim_segments([*hash]))
-    }
-
-    pub(crate) fn has_claiming(&self, hash: &Hash, claim: impl FnOnce()) -> bool {
-        let _bringing = self.claims.bring();
-        claim();
-        // On an error, report the segment as absent so that it is transferred again. A bucket verifies its own
-        // contents.
-        match self.backend.is_afar() {
-            true => self.backend.have(&[*hash]).is_ok_and(|here| here == [true]),
-            false => self.stored(hash).is_ok_and(|stored| stored.is_some()),
-        }
+        transfer::has_all(self, &[*hash], None) == [true]
     }
 
     /// Returns those of `names` that this store can provide, so that it can be the source of another store.
@@ -253,15 +243,7 @@ impl Store {
     /// # Errors
     /// `SEGMENT_UNAVAILABLE` if no source has it; backend errors.
     pub fn stored_anywhere(&self, hash: &Hash) -> Result<Bytes> {
-        let elsewhere = || -> Result<Option<Bytes>> {
-            let Some(others) = &self.others else { return Ok(None) };
-            Ok(remote_segments::fetch(&**others, &[*hash])?.next().map(|(_, stored)| stored))
-        };
-        match self.stored(hash) {
-            Ok(Some(stored)) => Ok(stored),
-            Ok(None) => elsewhere()?.ok_or_else(|| missing(hash)),
-            Err(trouble) => elsewhere()?.ok_or(trouble),
-        }
+        transfer::stored_anywhere(self, &[*hash])?.pop().ok_or_else(|| missing(hash))
     }
 
     /// Whether a thorough [`Store::fill`] is due: since the last one, a read has missed a segment or the directory has
@@ -296,7 +278,12 @@ impl Store {
 
     /// Reads a segment from the backend. One that is corrupt or unreadable becomes a suspect.
     pub(crate) fn read_verified(&self, hash: &Hash) -> Result<Bytes> {
-        match self.backend.read(&[*hash]).pop().ok_or_else(|| missing(hash))? {
+        self.checked(hash, self.backend.read(&[*hash]).pop().ok_or_else(|| missing(hash))?)
+    }
+
+    /// [`Store::read_verified`] for a segment that has been read already.
+    pub(crate) fn checked(&self, hash: &Hash, read: Result<Bytes>) -> Result<Bytes> {
+        match read {
             Err(error) if error.code() == Code::Storage && is_damage(&error) => {
                 self.port.suspects().add(*hash, &error);
                 Err(error)

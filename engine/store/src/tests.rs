@@ -17,6 +17,7 @@ use crate::{Caches, Position, Store};
 
 mod deaths;
 pub(crate) mod mock_server;
+mod transfers;
 
 pub(crate) const INCARNATION: Incarnation = Incarnation(7);
 pub(crate) const SCHEMA: &str = "[{:db/ident :n/text :db/valueType :db.type/string
@@ -50,9 +51,9 @@ pub(crate) fn with(db: &Db, text: &str) -> Db {
 }
 
 pub(crate) fn indexed(store: &Store, db: &Db, number: u64) -> annals_db::segment::Hash {
-    let job = Build { incarnation: INCARNATION, raft_index: number };
+    let job = Build { incarnation: db.incarnation(), raft_index: number };
     let root = build(db, job, Lineage([3; 16]), &mut store.sink()).unwrap();
-    store.put_root(INCARNATION, number, &root).unwrap();
+    store.put_root(job.incarnation, number, &root).unwrap();
     root
 }
 

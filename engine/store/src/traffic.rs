@@ -92,7 +92,6 @@ pub(crate) fn retried() {
 
 /// Counts a segment of `bytes` bytes that was read from `origin`.
 pub(crate) fn came(origin: Origin, bytes: usize) {
-    crate::spans::count(origin, bytes);
     let count = &SEGMENTS[origin as usize];
     count.times.fetch_add(1, Ordering::Relaxed);
     count.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -108,6 +107,11 @@ pub(crate) fn requested(request: Request, is_done: bool) {
 /// Counts the payload of a request or response.
 pub(crate) fn transferred(request: Request, bytes: usize) {
     REQUESTS[request as usize].bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+}
+
+/// The bytes that have arrived from buckets and web servers so far.
+pub(crate) fn downloaded() -> u64 {
+    REQUESTS[Request::Get as usize].bytes.load(Ordering::Relaxed)
 }
 
 /// Segment reads by origin: their number and the bytes transferred.

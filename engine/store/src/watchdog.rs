@@ -16,7 +16,7 @@ use crate::Result;
 /// The time for one operation.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an idle helper thread is kept.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -40,6 +40,16 @@ impl Watchdog {
         timeout: Duration,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
+        self.run_with_progress(timeout, || 0, work)
+    }
+
+    /// As [`Watchdog::run`], but waits for another `timeout` whenever the count `progress` has changed during the last.
+    pub(crate) fn run_with_progress<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        progress: impl Fn() -> u64,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         if self.stalled_for().is_some() {
             return None;
         }
@@ -50,7 +60,14 @@ impl Watchdog {
             // The caller may have stopped waiting.
             let _ = sender.send(work());
         }));
-        match result.recv_timeout(timeout) {
+        let outcome = loop {
+            let before = progress();
+            match result.recv_timeout(timeout) {
+                Err(RecvTimeoutError::Timeout) if progress() != before => {}
+                outcome => break outcome,
+            }
+        };
+        match outcome {
             Ok(done) => {
                 self.helpers().idle.extend(helper);
                 Some(done)
@@ -115,6 +132,22 @@ mod tests {
     use super::*;
 
     const LONG: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn an_operation_may_take_long_while_there_is_progress() {
+        let (watchdog, count, (release, released)) =
+            (Watchdog::default(), std::cell::Cell::new(0), sync_channel(1));
+        let progress = || {
+            if count.replace(count.get() + 1) == 20 {
+                release.send(7).unwrap();
+            }
+            count.get()
+        };
+        assert_eq!(
+            watchdog.run_with_progress(Duration::from_millis(1), progress, move || released.recv()),
+            Some(Ok(7))
+        );
+    }
 
     #[test]
     fn no_operation_starts_while_an_earlier_one_hangs() {

@@ -15,7 +15,7 @@ pub mod plans;
 pub(super) mod policy;
 mod prepared;
 pub mod request;
-mod search_version;
+mod result_version;
 pub(crate) mod speculate;
 pub mod stream;
 mod unary;
@@ -40,7 +40,7 @@ use self::cursor::{Page, Producer, components, datoms, index_pull, log, query};
 use self::prepared::Dependencies;
 pub use self::prepared::Prepared;
 use self::request::{NextToken, Resolver, point_of};
-use self::search_version::SearchVersion;
+use self::result_version::ResultVersion;
 use self::stream::{Delivery, Event, Events, RowLimit};
 pub use self::unary::Description;
 use self::workers::Thread;
@@ -59,7 +59,7 @@ struct Read {
     start: Start,
     token: NextToken,
     allows_inline: bool,
-    search: SearchVersion,
+    version: ResultVersion,
 }
 
 impl Read {
@@ -74,14 +74,19 @@ impl Api {
     /// # Errors
     /// Any error that occurs before the first chunk. A later error is the last item of the stream.
     pub async fn query(&self, caller: &Caller, request: v1::QueryRequest) -> Result<Events> {
-        let (read, _) = self.resolve_query(caller, &request).await?;
+        self.run_query(caller, &request).await
+    }
+
+    /// [`Api::query`] with a borrowed request, which makes its future smaller.
+    pub(crate) async fn run_query(&self, caller: &Caller, request: &v1::QueryRequest) -> Result<Events> {
+        let (read, _) = self.resolve_query(caller, request).await?;
         let is_inline =
             read.allows_inline && self.workers.favors_inline(&request.query, request.encoded_len());
         let (job, limit) = (read.job.clone(), read.row_limit());
         let attempt =
             self.start_on(if is_inline { Thread::Inline } else { Thread::Worker }, read, limit).await;
         if job.is_abandoned() {
-            Box::pin(self.on_worker(caller, AnyRead::Query(request))).await
+            Box::pin(self.on_worker(caller, AnyRead::Query(request.clone()))).await
         } else {
             attempt
         }
@@ -142,7 +147,7 @@ impl Api {
     /// As for [`Api::query`].
     pub async fn read(&self, caller: &Caller, request: AnyRead) -> Result<Events> {
         match request {
-            AnyRead::Query(request) => self.query(caller, request).await,
+            AnyRead::Query(ref request) => self.run_query(caller, request).await,
             request => Box::pin(self.on_worker(caller, request)).await,
         }
     }
@@ -253,10 +258,10 @@ impl Api {
         let mut resolver = context.resolver();
         let token = resolver.join(request.database.as_ref(), false).await?;
         let query = self.ask(caller, request, &context, &mut resolver).await?;
-        let search = context.search.clone();
+        let version = context.version.clone();
         let start = Box::new(move |job| {
             let run = query.planned(job)?;
-            search.start(run.is_search()).map(|()| boxed(run))
+            version.start(run.result_version()).map(|()| boxed(run))
         });
         Ok(resolved(&context, resolver, token, ("query", request.query.clone()), start))
     }
@@ -312,15 +317,15 @@ impl Api {
     }
 
     /// Resolves the inputs of a query.
-    async fn ask(
+    fn ask(
         &self,
         caller: &Caller,
         request: &v1::QueryRequest,
         context: &ReadContext<'_>,
         resolver: &mut Resolver<'_>,
-    ) -> Result<query::Ask> {
+    ) -> impl Future<Output = Result<query::Ask>> {
         let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
-        query::ask(request, &context.options, context.window(), resolver, planning).await
+        query::ask(request, &context.options, context.window(), resolver, planning)
     }
 }
 
@@ -334,9 +339,9 @@ fn resolved(
     let (job, mut dependencies) = (resolver.job(operation, text), resolver.take_dependencies());
     dependencies.is_volatile |= context.options.want_stats;
     let (allows_inline, chunk_rows) = (resolver.allows_inline(), context.chunk_rows);
-    let search = context.search.clone();
+    let version = context.version.clone();
     (
-        Read { job, delivery: context.delivery(resolver), chunk_rows, start, token, allows_inline, search },
+        Read { job, delivery: context.delivery(resolver), chunk_rows, start, token, allows_inline, version },
         dependencies,
     )
 }

@@ -31,12 +31,12 @@ impl Api {
     pub async fn transact(
         &self,
         caller: &Caller,
-        request: v1::TransactRequest,
+        mut request: v1::TransactRequest,
     ) -> Result<v1::TransactResponse> {
         let caller = caller.on_behalf_of(&request.caller)?;
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
         let response =
-            self.writer_of(&caller, &request.database)?.transact(&caller, request, timeout).await?;
+            self.writer_of(&caller, &request.database)?.transact(&caller, &mut request, timeout).await?;
         if let Some(report) = &response.report {
             note_t(report.t);
         }

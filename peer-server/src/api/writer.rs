@@ -39,11 +39,13 @@ impl<'a> Writer<'a> {
     pub(super) async fn transact(
         self,
         caller: &Caller,
-        request: v1::TransactRequest,
+        request: &mut v1::TransactRequest,
         timeout: Duration,
     ) -> Result<v1::TransactResponse> {
         match self {
-            Writer::Stores(stores) => Box::pin(stores.transact(caller, request, timeout)).await,
+            Writer::Stores(stores) => {
+                Box::pin(stores.transact(caller, std::mem::take(request), timeout)).await
+            }
             Writer::Cluster(cluster) => {
                 let span = child_span!(
                     "forward",

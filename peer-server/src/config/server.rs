@@ -50,6 +50,8 @@ pub struct ServerConfig {
     pub max_databases: Option<NonZeroUsize>,
     /// A catalog of at most this many databases is loaded completely.
     pub preload_databases: usize,
+    /// The longest that a starting server warms its cache before it is ready.
+    pub warm_up: Duration,
 }
 
 /// [`OWN_KEYS`], as a file has them.
@@ -67,11 +69,12 @@ struct OwnKeys {
 struct LoadingKeys {
     max_databases: Option<NonZeroUsize>,
     preload: usize,
+    warm_up_seconds: u32,
 }
 
 impl Default for LoadingKeys {
     fn default() -> LoadingKeys {
-        LoadingKeys { max_databases: None, preload: 1000 }
+        LoadingKeys { max_databases: None, preload: 1000, warm_up_seconds: 30 }
     }
 }
 
@@ -158,6 +161,7 @@ impl ServerConfig {
             web_anonymous_idle_timeout: Duration::from_secs(web.anonymous_idle_timeout_seconds),
             max_databases: loading.max_databases,
             preload_databases: loading.preload,
+            warm_up: Duration::from_secs(loading.warm_up_seconds.into()),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Forward {
             (Instant::now() + OPEN_TIMEOUT, super::ATTEMPT_TIMEOUT),
             connect,
             |channel, first| {
-                let first = caller.attach(Request::new(first.into_inner()), database);
+                let first = caller.attach(Request::new(first), database);
                 open(channel, first, Arc::clone(&read_error), draining.clone())
             },
         );

@@ -11,7 +11,7 @@ use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{MaybeApplied, from_status, v1};
 
 use super::status::error_of;
-use super::{Forward, MESSAGE_BYTES};
+use super::{Forward, MESSAGE_BYTES, until};
 use crate::Result;
 
 /// How long to wait for one transactor to delete a database. It spends up to 12 seconds on its store first.
@@ -23,11 +23,11 @@ impl Forward {
     pub(crate) async fn commit(
         &self,
         caller: &Caller,
-        mut request: v1::TransactRequest,
+        request: &mut v1::TransactRequest,
         deadline: Instant,
     ) -> Result<v1::TransactResponse> {
         request.caller = caller.encode(&request.database);
-        self.transact(&request, deadline).await.map_err(error_of)
+        self.transact(request, deadline).await.map_err(error_of)
     }
 
     pub(crate) async fn tx_status(
@@ -133,7 +133,7 @@ impl Forward {
         let incarnation = self.peer.describe(&request.name).ok().map(|database| database.incarnation);
         let applied = MaybeApplied::default();
         let send = |channel, attempt| {
-            let attempt = caller.attach(attempt, &request.name);
+            let attempt = caller.attach(until(deadline, attempt), &request.name);
             applied.over(async move { DatabaseServiceClient::new(channel).delete_database(attempt).await })
         };
         let connect = |endpoint: &str| self.transactors.to(endpoint);

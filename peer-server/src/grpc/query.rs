@@ -5,8 +5,8 @@ use annals_transport::timed;
 use annals_wire::sizes::{settled, taken};
 use annals_wire::v1::query_service_server::QueryService;
 use annals_wire::{to_status, v1};
+use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt};
 use tonic::{Request, Status};
 
 use super::{Reply, Service, caller, reply};
@@ -27,7 +27,7 @@ macro_rules! reply_stream {
                 Event::Trailer(trailer) => v1::$module::Message::Trailer(trailer),
             }),
         };
-        reply($events.map(|events| events.map_ok(message).map_err(status_of).boxed()))
+        reply($events.map(|events| events.map(move |event| event.map(message).map_err(status_of)).boxed()))
     }};
 }
 
@@ -54,7 +54,7 @@ impl QueryService for Service {
     type IndexPullStream = Messages<v1::IndexPullResponse>;
 
     async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<Self::QueryStream> {
-        let events = self.api.query(&caller(&request)?, timed_stream(request, |m| &mut m.options)).await;
+        let events = self.api.run_query(&caller(&request)?, &timed_stream(request, |m| &mut m.options)).await;
         reply_stream!(events, QueryResponse, query_response)
     }
 
@@ -74,7 +74,11 @@ impl QueryService for Service {
     }
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Reply<Self::ReadStream> {
-        let events = self.api.read(&caller(&request)?, any_read!(request, read_request)?).await;
+        let (caller, read) = (caller(&request)?, any_read!(request, read_request)?);
+        let events = match read {
+            AnyRead::Query(ref query) => self.api.run_query(&caller, query).await,
+            other => Box::pin(self.api.read(&caller, other)).await,
+        };
         reply_stream!(events, ReadResponse, read_response)
     }
 

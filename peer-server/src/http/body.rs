@@ -1,6 +1,6 @@
 //! Reads and parses request bodies, within the memory limit and without delaying other requests.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use annals_edn::{Code, Error};
 use annals_transport::context::RequestContext;
@@ -23,8 +23,12 @@ const INLINE_BYTES: usize = 32 << 10;
 const LARGE_BYTES: usize = 1 << 20;
 
 /// Limits the cores that the process uses for parsing.
-static MEDIUM_PARSERS: Semaphore = Semaphore::const_new(2);
-static LARGE_PARSERS: Semaphore = Semaphore::const_new(1);
+static MEDIUM_PARSERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new((cores() / 2).max(2)));
+static LARGE_PARSERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new((cores() / 4).max(1)));
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
 
 /// Reads the body and passes it to `parse`, which should also translate it, so that its syntax tree is short-lived.
 /// First waits for the memory that `measure` estimates, which is then [`Held`] by the call.

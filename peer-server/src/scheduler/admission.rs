@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::cores::Cores;
 use super::memory::Pressure;
 use super::{Job, Rejection, State, cpu};
 use crate::config::Quota;
@@ -27,23 +28,20 @@ const TIMEOUT_PER_JOB: Duration = Duration::from_millis(50);
 /// The queues and the running jobs.
 pub(super) struct Admission {
     workers: usize,
-    cores: usize,
     table: Mutex<Table>,
 }
 
-#[derive(Default)]
 struct Table {
     principals: HashMap<String, Principal>,
     running: usize,
     queued: usize,
-    load: cpu::Load,
+    cores: Cores,
     /// When inactive principals were last removed.
     swept: Option<Instant>,
 }
 
 struct Principal {
     concurrency: usize,
-    cores: usize,
     window: usize,
     running: Vec<Job>,
     /// The number of running jobs that have not responded yet.
@@ -56,7 +54,11 @@ struct Principal {
 
 impl Admission {
     pub(super) fn new(workers: usize, cores: usize) -> Admission {
-        Admission { workers, cores, table: Mutex::default() }
+        let (principals, cores) = (HashMap::new(), Cores::new(cores));
+        Admission {
+            workers,
+            table: Mutex::new(Table { principals, running: 0, queued: 0, cores, swept: None }),
+        }
     }
 
     /// Starts or queues `job`. Its state tells which. Unless this fails, [`Admission::leave`] must follow.
@@ -64,11 +66,11 @@ impl Admission {
         let (mut table, now) = (self.table(), job.started);
         if !table.principals.contains_key(job.principal()) {
             table.sweep(now);
-            table.principals.insert(job.principal().to_owned(), Principal::new(quota, self.cores, now));
+            table.principals.insert(job.principal().to_owned(), Principal::new(quota, now));
         }
-        let most = self.most_running(&table, now);
+        let (most, cores) = (self.most_running(&table, now), table.cores(now).whole());
         let principal = table.of(job);
-        if principal.queue.is_empty() && principal.can_start(job, most, now, pressure) {
+        if principal.queue.is_empty() && principal.can_start(job, most, cores, now, pressure) {
             principal.start(job.clone(), now);
             table.running += 1;
             return Ok(());
@@ -92,18 +94,20 @@ impl Admission {
     /// Takes a running job out of its principal's window.
     pub(super) fn responded(&self, job: &Job, pressure: Pressure) {
         let mut table = self.table();
-        table.of(job).responded(job, MIN_WINDOW * self.cores);
+        let cores = table.cores.whole();
+        table.of(job).responded(job, MIN_WINDOW * cores);
         self.start_queued(&mut table, pressure);
     }
 
     /// Removes a queued or running job.
     pub(super) fn leave(&self, job: &Job, has_responded: bool, pressure: Pressure) {
         let mut table = self.table();
+        let cores = table.cores.whole();
         let principal = table.of(job);
         if let Some(at) = principal.running.iter().position(|other| other.id == job.id) {
             principal.running.swap_remove(at);
             if !has_responded {
-                principal.responded(job, MIN_WINDOW * self.cores);
+                principal.responded(job, MIN_WINDOW * cores);
             }
             table.running -= 1;
             self.start_queued(&mut table, pressure);
@@ -117,6 +121,7 @@ impl Admission {
     /// it uses an equal share of the cores, or all those that the other principals leave idle.
     pub(super) fn next_turn(&self, job: &Job) -> Instant {
         let (mut table, now) = (self.table(), Instant::now());
+        let available = table.cores(now).available();
         let (mut principals, mut threads, mut any_active) = (0, 0, false);
         for (_, other) in table.principals.iter().filter(|(name, _)| *name != job.principal()) {
             let computing = other.running.iter().filter(|job| job.state() == State::Running).count();
@@ -128,8 +133,8 @@ impl Admission {
             return now;
         }
         // Short reads are rarely seen running, but they need a core too.
-        let equal_share = self.cores as f64 / (1 + principals.max(1)) as f64;
-        let cores = equal_share.max(self.cores.saturating_sub(threads.max(1)) as f64);
+        let equal_share = available / (1 + principals.max(1)) as f64;
+        let cores = equal_share.max(available - threads.max(1) as f64);
         let principal = table.of(job);
         let turn = principal.next_turn.max(now);
         principal.next_turn = turn + cpu::TURN.div_f64(cores);
@@ -152,10 +157,10 @@ impl Admission {
             let most = self.most_running(table, now);
             // More threads on busy cores complete no more jobs, and starve the threads that receive and reject
             // requests.
-            let is_busy = table.load.busy_cores(now) >= self.cores as f64 / 2.0;
+            let (is_busy, cores) = (table.cores(now).is_busy(), table.cores.whole());
             let ready = table.principals.values_mut().filter(|one| {
-                !(is_busy && one.fresh_jobs(now) >= MIN_WINDOW * self.cores)
-                    && one.queue.front().is_some_and(|job| one.can_start(job, most, now, pressure))
+                !(is_busy && one.fresh_jobs(now) >= MIN_WINDOW * cores)
+                    && one.queue.front().is_some_and(|job| one.can_start(job, most, cores, now, pressure))
             });
             let Some(principal) = ready.min_by_key(|one| (one.running.len(), one.last_start)) else { return };
             let job = principal.queue.pop_front().expect("the queue is not empty");
@@ -185,6 +190,11 @@ impl Admission {
 }
 
 impl Table {
+    fn cores(&mut self, now: Instant) -> &Cores {
+        self.cores.update(now, cpu::of_process);
+        &self.cores
+    }
+
     /// Removes inactive principals, but not on every call, because every request can have a new JWT subject.
     fn sweep(&mut self, now: Instant) {
         if self.swept.is_none_or(|swept| now - swept >= ACTIVE) {
@@ -199,12 +209,11 @@ impl Table {
 }
 
 impl Principal {
-    fn new(quota: &Quota, cores: usize, now: Instant) -> Principal {
+    fn new(quota: &Quota, now: Instant) -> Principal {
         let concurrency = quota.concurrency.get();
         let (running, queue) = Default::default();
         Principal {
             concurrency,
-            cores,
             window: concurrency,
             running,
             starting: 0,
@@ -218,7 +227,14 @@ impl Principal {
         !self.running.is_empty() || !self.queue.is_empty() || now - self.last_start < ACTIVE
     }
 
-    fn can_start(&self, job: &Job, most_running: usize, now: Instant, pressure: Pressure) -> bool {
+    fn can_start(
+        &self,
+        job: &Job,
+        most_running: usize,
+        cores: usize,
+        now: Instant,
+        pressure: Pressure,
+    ) -> bool {
         let has_memory = match pressure {
             Pressure::Normal => true,
             // A client may look something up for each row of a stream.
@@ -226,7 +242,7 @@ impl Principal {
             Pressure::Critical => self.running.is_empty(),
         };
         let per_core = (job.timeout().div_duration_f64(TIMEOUT_PER_JOB) as usize).max(MIN_WINDOW);
-        let window = self.window.min(per_core.saturating_mul(self.cores));
+        let window = self.window.min(per_core.saturating_mul(cores));
         has_memory
             && self.running.len() < self.concurrency.min(most_running)
             && (self.starting < window || now - self.last_start >= PROBE_INTERVAL)

@@ -1,40 +1,44 @@
-//! Turns on a core. A thread that has used the CPU time of one turn waits until its principal's next turn begins.
+//! Measures CPU time, and divides it into turns on a core. A thread that has used the CPU time of one turn waits until
+//! its principal's next turn begins.
 //!
 //! Only CPU time counts, so a job that waits for segments or for its client is not slowed further.
 
 use std::cell::Cell;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
+use super::cores::CpuTime;
 use super::{Job, JobId, POLL_INTERVAL};
 
 /// The CPU time of one turn. The first turn of a job is free.
 pub(super) const TURN: Duration = Duration::from_millis(10);
 /// Reading the CPU time is a system call, so it is done at most once per interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(1);
-/// The interval over which the load of the process is measured.
-const LOAD_INTERVAL: Duration = Duration::from_millis(100);
+/// A thread reports its waits for a core at most once per interval, because it has to read a file.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Measures how many cores this process keeps busy.
-#[derive(Default)]
-pub(super) struct Load {
-    /// The time of the latest measurement, and the CPU time then.
-    measured: Option<(Instant, Duration)>,
-    busy_cores: f64,
+/// The waits for a core that threads have reported, in nanoseconds.
+static WAITED_NS: AtomicU64 = AtomicU64::new(0);
+
+/// The CPU time of the process, and the waits that its threads have reported.
+pub(super) fn of_process() -> CpuTime {
+    CpuTime { ran: cpu_time(ClockId::ProcessCPUTime), waited: Duration::from_nanos(WAITED_NS.load(Relaxed)) }
 }
 
-impl Load {
-    /// The mean number of busy cores between the two latest measurements.
-    pub(super) fn busy_cores(&mut self, now: Instant) -> f64 {
-        if self.measured.is_none_or(|(at, _)| now - at >= LOAD_INTERVAL) {
-            let used = cpu_time(ClockId::ProcessCPUTime);
-            if let Some((at, before)) = self.measured.replace((now, used)) {
-                self.busy_cores = used.saturating_sub(before).div_duration_f64(now - at);
-            }
-        }
-        self.busy_cores
+/// Reports for how long this thread has waited for a core since its previous report. Only Linux measures that.
+pub(super) fn report_waits() {
+    let (previous, now) = (REPORTED.get(), Instant::now());
+    if previous.is_some_and(|(at, _)| now - at < REPORT_INTERVAL) {
+        return;
     }
+    let before = previous.map_or(0, |(_, waited)| waited);
+    let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let waited = statistics.split(' ').nth(1).and_then(|field| field.parse().ok()).unwrap_or(before);
+    WAITED_NS.fetch_add(waited.saturating_sub(before), Relaxed);
+    REPORTED.set(Some((now, waited)));
 }
 
 fn cpu_time(clock: ClockId) -> Duration {
@@ -51,6 +55,8 @@ struct Turn {
 
 thread_local! {
     static CURRENT: Cell<Option<Turn>> = const { Cell::new(None) };
+    /// When this thread last reported its waits, and their total in nanoseconds.
+    static REPORTED: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
 }
 
 /// Whether this thread has used up its turn for `job`, in which case the next one starts. `None` if it looked recently.

@@ -88,6 +88,7 @@ pub struct JobData {
     pub started: Instant,
     /// What it has used.
     pub usage: Usage,
+    principal: Box<str>,
     state: AtomicU8,
     is_stopped: AtomicBool,
     /// When it began to run on the thread that received it, if it does.
@@ -119,6 +120,7 @@ impl Job {
         static NEXT_ID: LazyLock<AtomicU64> = LazyLock::new(|| RandomState::new().hash_one(0).into());
         Job(Arc::new(JobData {
             id: JobId(NEXT_ID.fetch_add(1, Relaxed)),
+            principal: principal_of(&work.caller).into(),
             work,
             started: Instant::now(),
             usage: Usage::default(),
@@ -139,7 +141,7 @@ impl Job {
     /// The principal that the job counts against: see [`principal_of`].
     #[must_use]
     pub fn principal(&self) -> &str {
-        principal_of(&self.work.caller)
+        &self.principal
     }
 
     /// What the job is doing.

@@ -5,8 +5,8 @@
 //! large job never waits, so jobs cannot deadlock.
 //!
 //! Jobs report estimates, and novelty, cursors and buffers report nothing. The resident size of the process is
-//! therefore checked too: as it approaches the limit, jobs stop growing, new ones wait, and finally the largest is
-//! stopped.
+//! therefore checked too: as it approaches the limit, jobs stop growing and lose their helper threads, new ones wait,
+//! and finally the largest is stopped.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -47,7 +47,8 @@ pub struct MemoryBudget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pressure {
     Normal,
-    /// A principal cannot start a job while another of its jobs computes, and only the large job can grow.
+    /// A principal cannot start a job while another of its jobs computes, only the large job can grow, and no job has
+    /// helper threads.
     High,
     /// The jobs of principals with a grant are rejected instead of queued, and the largest job is stopped.
     Critical,
@@ -217,6 +218,16 @@ impl MemoryPool {
     /// Whether the pressure is critical now.
     pub(super) fn is_critical(&self) -> bool {
         self.measure(Instant::now(), FRESH) == Pressure::Critical
+    }
+
+    /// As [`MemoryPool::is_critical`], with a new measurement: helper threads may just have freed their memory.
+    pub(super) fn is_still_critical(&self) -> bool {
+        self.measure(Instant::now(), Duration::ZERO) == Pressure::Critical
+    }
+
+    /// Whether the pressure is normal now.
+    pub(super) fn is_normal(&self) -> bool {
+        self.measure(Instant::now(), FRESH) == Pressure::Normal
     }
 
     /// The job with the largest grant.

@@ -158,6 +158,7 @@ async fn a_process_above_its_limit_stops_its_largest_job_and_still_serves_each_p
     let scheduler = scheduler(8, MemoryBudget { limit_bytes: 100, ..PLENTY }, Quota::default());
     let ((ann, _ann_slot), (bob, bob_slot)) = (running(&scheduler, "ann"), running(&scheduler, "bob"));
     assert!(ann.try_reserve(2 * MIB) && !bob.try_reserve(2 * MIB));
+    assert!(!ann.allows_helpers() && !ann.is_set());
     let rejected = scheduler.admit(&job("ann")).await.err().unwrap();
     assert_eq!(code_and_setting(&rejected), (Code::Overloaded, "memory.limit"));
     let next = job("bob");

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 
 use annals_db::Incarnation;
-use annals_db::segment::{Hash, Segment, SegmentPort};
+use annals_db::segment::{Directories, Fetch, FetchHint, Hash, Segment, SegmentPort};
 use annals_edn::{Code, Error};
 use annals_store::internal::{damage_error, is_damage};
 
@@ -34,6 +34,14 @@ impl SegmentPort for DatabasePort {
 
     fn prefetch(&self, hashes: &[Hash]) {
         self.port.prefetch(hashes);
+    }
+
+    fn fetch_ahead(&self, hash: &Hash, hint: FetchHint) -> Option<Arc<dyn Fetch>> {
+        self.port.fetch_ahead(hash, hint)
+    }
+
+    fn directories(&self) -> Option<&Arc<Directories>> {
+        self.port.directories()
     }
 
     fn grown(&self, hash: &Hash) {

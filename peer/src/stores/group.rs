@@ -15,7 +15,9 @@ use annals_query::Datalog;
 use annals_query::policy::Policies;
 use annals_store::standalone::Head;
 use annals_transactions::errors::not_applied;
-use annals_transactions::internal::{HeldWarnings, evaluate_with_warnings, fence_for};
+use annals_transactions::internal::{
+    HeldWarnings, Lookahead, Queued, evaluate_with_warnings, fence_for, fetch_ahead, rehearse,
+};
 use annals_transactions::{
     Author, Evaluated, Evaluator, Receipt, Request, RequestChain, catching_panics, report_as,
 };
@@ -50,6 +52,8 @@ pub(super) struct Pending {
     terms: Terms,
     /// What its reverts have read of the log outside the worker.
     pub(super) scans: RefCell<LogScans>,
+    /// The segments that were fetched for it before its evaluation.
+    lookahead: RefCell<Lookahead>,
     reply: oneshot::Sender<Result<v1::TransactResponse>>,
 }
 
@@ -74,6 +78,32 @@ pub(super) struct Group {
     bytes: usize,
 }
 
+impl Engine {
+    /// If the first transaction of `queue` waits for segments, fetches what the queue will read in `db`, and returns true.
+    /// Blocks for at most one round trip.
+    pub(super) fn look_ahead(&self, db: &Db, queue: &mut VecDeque<Pending>) -> bool {
+        if !queue.front().is_some_and(|first| first.lookahead.borrow().is_waiting(false)) {
+            return false;
+        }
+        let queue = queue.iter_mut().map(|Pending { lookahead, request, author, sent_id, .. }| Queued {
+            lookahead: lookahead.get_mut(),
+            request,
+            author: Some(author),
+            sent_id: *sent_id,
+        });
+        fetch_ahead(
+            queue,
+            |author, sent_id| author.map_or(Ok(None), |author| author.find_in(db, sent_id)),
+            |request, author| rehearse(&self.evaluator(), (db, request, author), now_ms()),
+        );
+        true
+    }
+
+    fn evaluator(&self) -> Evaluator<'_> {
+        Evaluator { limits: Limits::default(), functions: &self.functions, policies: &self.policies }
+    }
+}
+
 impl Pending {
     pub(super) fn new(
         mut request: Request,
@@ -83,7 +113,8 @@ impl Pending {
         request.check_size()?;
         let ((reply, outcome), sent_id) = (oneshot::channel(), request.tx_id);
         request.tx_id = author.stored_id(sent_id);
-        Ok((Pending { request, sent_id, author, terms, scans: RefCell::default(), reply }, outcome))
+        let (scans, lookahead) = Default::default();
+        Ok((Pending { request, sent_id, author, terms, scans, lookahead, reply }, outcome))
     }
 
     /// Whether both belong to one stream.
@@ -120,7 +151,8 @@ impl Pending {
 }
 
 impl Group {
-    /// Evaluates transactions from the front of `queue` on a fork of `tip`, up to one that needs a scan of the log.
+    /// Evaluates transactions from the front of `queue` on a fork of `tip`, up to one that needs a scan of the log, or
+    /// misses a segment.
     pub(super) fn evaluate(engine: &Engine, name: &str, tip: &Head, queue: &VecDeque<Pending>) -> Group {
         let (db, lineage, started) = (tip.db.fork(), tip.lineage, Instant::now());
         let mut group = Group { bodies: Vec::new(), outcomes: Vec::new(), db, lineage, bytes: 0 };
@@ -134,12 +166,21 @@ impl Group {
             } else if incarnation.is_some_and(|wanted| wanted != tip.db.incarnation()) {
                 Err(not_found(name))
             } else {
+                let has_unsent = !group.is_empty();
                 let add = || catching_panics(|| group.add(engine, pending));
-                let mut scans = pending.scans.borrow_mut();
-                match scans.in_writer(add) {
+                let (mut scans, mut lookahead) = (pending.scans.borrow_mut(), pending.lookahead.borrow_mut());
+                if lookahead.is_waiting(has_unsent) {
+                    break;
+                }
+                let Some(outcome) = lookahead.attempt(&pending.request, has_unsent, || scans.in_writer(add))
+                else {
+                    scans.postpone();
+                    break;
+                };
+                match outcome {
                     Err(_) if scans.is_needed() => {
                         // Only the head of the queue is parked. If the group loses, another would overtake its stream.
-                        if !group.outcomes.is_empty() {
+                        if has_unsent {
                             scans.postpone();
                         }
                         break;
@@ -153,6 +194,11 @@ impl Group {
             }
         }
         group
+    }
+
+    /// Whether the first transaction of the queue could not be evaluated yet.
+    pub(super) fn is_empty(&self) -> bool {
+        self.outcomes.is_empty()
     }
 
     fn add(&mut self, engine: &Engine, pending: &Pending) -> Result<Receipt> {
@@ -170,10 +216,8 @@ impl Group {
 
     fn accept(&mut self, engine: &Engine, request: &Request, author: &Author) -> Result<Receipt> {
         let incarnation = self.db.incarnation();
-        let evaluator =
-            Evaluator { limits: Limits::default(), functions: &engine.functions, policies: &engine.policies };
         let Evaluated { after, body, encoded } = evaluate_with_warnings(
-            &evaluator,
+            &engine.evaluator(),
             (&self.db, request, Some(author)),
             now_ms(),
             &engine.warnings,

@@ -194,6 +194,9 @@ impl Worker {
     }
 
     fn commit(&mut self) {
+        if self.log.tip().is_some_and(|tip| self.links.engine.look_ahead(&tip.db, &mut self.queue)) {
+            return;
+        }
         match self.log.must_wait() {
             Ok(false) => {}
             Ok(true) => return std::thread::sleep(self.backoff.pause()),
@@ -212,6 +215,7 @@ impl Worker {
         self.publish();
         let Some((group, appended)) = attempt else { return self.fail_all(&not_found(&self.name)) };
         match appended {
+            _ if group.is_empty() => {}
             Ok(Appended::Committed) => {
                 *lock(&self.links.confirmed) = Confirmed::since(started);
                 self.stop_competing();
@@ -267,7 +271,7 @@ impl Worker {
     /// include everything that was acknowledged before the transactions were queued.
     fn attempt(&mut self, is_confirmed: bool) -> Option<(Group, Result<Appended>)> {
         let group = Group::evaluate(&self.links.engine, &self.name, self.log.tip()?, &self.queue);
-        if is_confirmed && group.bodies.is_empty() {
+        if group.is_empty() || (is_confirmed && group.bodies.is_empty()) {
             return Some((group, Ok(Appended::Committed)));
         }
         // Without bodies, this only confirms the tip, on which the rejections and replays are based.

@@ -23,7 +23,7 @@ mod principal;
 mod rights;
 pub mod routes;
 mod scope;
-mod token_key;
+pub(crate) mod token_key;
 mod version;
 
 #[cfg(feature = "listener")]

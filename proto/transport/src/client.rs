@@ -11,6 +11,7 @@ pub(crate) mod balancing;
 mod bearer;
 pub mod connect;
 mod connections;
+pub(crate) mod local_feed;
 #[cfg(feature = "listener")]
 pub(crate) mod padding;
 pub(crate) mod pipe;

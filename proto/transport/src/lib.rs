@@ -76,9 +76,12 @@ pub use tonic::transport::Channel;
 /// For the other crates of this workspace. Not part of the public API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::auth::token_key::fingerprints;
     pub use crate::client::balancing::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER, fnv1a};
+    pub use crate::client::local_feed::{FeedItems, FeedRequests, LocalFeed};
     #[cfg(all(feature = "listener", feature = "allocator"))]
     pub use crate::process::memory::allocator::Allocator;
+    pub use crate::process::repoll::OnWake;
     #[cfg(feature = "listener")]
     pub use crate::{
         client::connect::reaches_another_host,
@@ -87,6 +90,7 @@ pub mod internal {
         process::progress::{Operation, ProgressWatch, Stall},
         server::health::balancing::Balancing,
         server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions},
+        server::local::{local_feed_of, with_local_feed},
         server::startup::Startup,
         tls::ca_expiry::remaining_ca_validity,
     };

@@ -13,7 +13,7 @@ mod cutoffs;
 pub mod health;
 mod in_process;
 mod limits;
-mod local;
+pub(crate) mod local;
 pub mod log_level;
 mod metrics;
 mod middleware;

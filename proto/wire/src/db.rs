@@ -4,7 +4,8 @@
 //! mixed types.
 
 mod column;
-mod datoms;
+pub(crate) mod datoms;
+pub(crate) mod encoded_forms;
 mod input;
 mod limits;
 mod numbers;

@@ -42,6 +42,23 @@ pub enum FeedItem {
     Frames(Vec<Bytes>),
 }
 
+impl FeedItem {
+    /// The message that a subscriber would decode.
+    ///
+    /// # Errors
+    /// If a frame is not a result of [`encode_frame`].
+    pub fn into_message(self) -> Result<Option<v1::subscribe_response::Message>, Status> {
+        let mut batch = v1::FrameBatch::default();
+        match self {
+            FeedItem::Message(response) => Ok(response.message),
+            FeedItem::Frames(frames) => match frames.into_iter().try_for_each(|frame| batch.merge(frame)) {
+                Ok(()) => Ok(Some(v1::subscribe_response::Message::Frames(batch))),
+                Err(error) => Err(Status::internal(error.to_string())),
+            },
+        }
+    }
+}
+
 /// The server-side codec of the feed. It encodes [`FeedItem`] and decodes `SubscribeRequest`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FeedCodec;

@@ -4,13 +4,14 @@
 //! Modules: [`error`] (errors as gRPC statuses), [`error_location`] (the position of an error in a request),
 //! [`maybe_applied`] and `outcome` (retried requests), [`sizes`] (response size limits), [`footprint`] (the memory of parsed
 //! requests), [`lag`] (replication lag), [`value`] (EDN as protobuf values),
-//! [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
+//! `encode` (faster encoding of nested values), [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
 //! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
 //! datoms). The thin client builds without it. The default feature `grpc` adds the services and everything else that
 //! needs tonic. The WebAssembly module builds without it.
 
 #[cfg(feature = "db")]
 pub mod db;
+mod encode;
 pub mod error;
 pub mod error_location;
 #[cfg(feature = "grpc")]
@@ -39,6 +40,9 @@ pub use services::{method_names, service_names};
 
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(feature = "db")]
+    pub use crate::db::{datoms::datoms_with_idents, encoded_forms::decode_tx_data};
+    pub use crate::encode::{Encode, encode_values};
     pub use crate::outcome::{as_final, in_doubt, is_final, is_undecided, unless_final};
     pub use crate::value::vector::{convert_vectors, vector};
     pub use crate::warning::{warning_as_error, warning_to_wire};

@@ -1,11 +1,12 @@
 //! Converts between the messages of the API and the query engine: inputs on the way in, results on the way out.
 //!
 //! A peer server and a replica both use it, so that they read the same request alike. It has no I/O. [`texts`] locates
-//! errors in a request, [`types`] infers the types of inputs and columns, [`queries`] prepares a query and describes
+//! errors in a request, [`types`] infers the types of inputs and columns, [`queries`] prepares a query, `header` describes
 //! its result, [`records`] encodes pulled maps, `warnings` reports likely mistakes, and
 //! [`Statement`] and [`change`] do all of that for a subscription.
 
 mod changes;
+mod header;
 pub mod queries;
 pub mod records;
 mod statement;
@@ -18,6 +19,7 @@ pub use statement::Statement;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::header::prepared_header;
     pub use crate::statement::{statement_observations, statement_warnings};
     pub use crate::warnings::{locate_observed, reported};
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use annals_db::identify::entid;
-use annals_db::{Db, EntityId, ValueType};
+use annals_db::{Db, EntityId};
 use annals_edn::internal::counted;
 use annals_edn::{Code, Edn, Error, Node, read_one};
-use annals_query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query, ReturnMap};
+use annals_query::ast::{Binding, Input, Query};
 use annals_query::internal::read_query;
 use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
 use annals_wire::v1;
@@ -14,7 +14,9 @@ use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::query_input::Input as Given;
 use annals_wire::value::{is_literal, requested, without_schema};
 
+pub use crate::header::header;
 use crate::texts::{Texts, placed};
+use crate::types::Signature;
 use crate::{Result, types};
 
 /// Marks an argument that was sent as a structured value, between [`argument`] and [`prepare`].
@@ -148,52 +150,8 @@ pub fn prepare(
         Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), ()))
     };
     let prepared = plans.get(arguments, |()| true, prepare)?.prepared.clone();
-    types::convert(prepared.checked(), arguments, &structured)?;
+    types::convert(prepared.checked(), &Signature::of(&prepared, arguments).inputs, arguments, &structured)?;
     Ok((prepared, known))
-}
-
-/// The shape and the columns of a result. A column is named as it is written in `text`.
-pub fn header(
-    text: &str,
-    query: &Query,
-    type_of: impl Fn(&FindElem) -> Option<ValueType>,
-) -> v1::ResultHeader {
-    let column = |element: &FindElem| {
-        let (FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. }) = element;
-        let written = text.get(at.0.start as usize..at.0.end as usize).filter(|text| !text.is_empty());
-        v1::ColumnInfo {
-            name: written.unwrap_or_else(|| query.name(element.var()).as_str()).to_owned(),
-            r#type: type_of(element).map_or_else(String::new, |ty| ty.name().to_owned()),
-        }
-    };
-    v1::ResultHeader {
-        shape: shape(query).into(),
-        columns: query.find.elements.iter().map(column).collect(),
-        return_keys: query.return_map.as_ref().map(return_keys),
-        ..v1::ResultHeader::default()
-    }
-}
-
-fn shape(query: &Query) -> v1::ResultShape {
-    match query.find.shape {
-        FindShape::Relation if query.is_set() => v1::ResultShape::Set,
-        FindShape::Relation => v1::ResultShape::Bag,
-        FindShape::Collection => v1::ResultShape::Collection,
-        FindShape::Tuple => v1::ResultShape::Tuple,
-        FindShape::Scalar => v1::ResultShape::Scalar,
-    }
-}
-
-fn return_keys(map: &ReturnMap) -> v1::ReturnKeys {
-    let kind = match map.kind {
-        KeyKind::Keys => v1::ReturnKeyKind::Keyword,
-        KeyKind::Syms => v1::ReturnKeyKind::Symbol,
-        KeyKind::Strs => v1::ReturnKeyKind::String,
-    };
-    v1::ReturnKeys {
-        kind: kind.into(),
-        names: map.names.iter().map(|name| name.as_str().to_string()).collect(),
-    }
 }
 
 /// Parses the entity identifiers of a request, given as text or as values, and adds them to its texts.

@@ -14,7 +14,8 @@ const DEPTH: usize = 4;
 
 /// Encodes `forms` as a column in row format `format`.
 pub fn column(forms: &[&Edn], format: u32) -> v1::Column {
-    let depth = if format >= FORMAT { DEPTH } else { 0 };
+    // A single map is shorter without columns, and takes half the time to encode.
+    let depth = if format >= FORMAT && forms.len() > 1 { DEPTH } else { 0 };
     v1::Column { kind: Some(kind(forms, format, depth)) }
 }
 
@@ -135,16 +136,16 @@ mod tests {
         let texts = [
             "[{:a {:b 1 :c [{:d 2}]} :e #float 1.5} {:a {:b \"x\"}} {:a {:db/id 7}}]",
             "[{:a #uri \"x\" :b 1.50M :c x/y :d #{1} :e nil :f \\a} {:a #uri \"y\" :f \\b}]",
-            "[{:a {:a {:a {:a {:a {:a 1}}}}}}]",
+            "[{:a {:a {:a {:a {:a {:a 1}}}}}} nil]",
             "[nil nil]",
             "[{} {:a 1}]",
-            "[{\"a\" 1}]",
+            "[{\"a\" 1} nil]",
             "[1 {:a 1}]",
             "[]",
         ];
         for text in texts {
             assert_eq!(sent(text, 3).1, sent(text, 2).1, "{text}");
         }
-        assert_eq!(sent("[{:a 1}]", 2).0.kind.map(|kind| matches!(kind, Kind::Values(_))), Some(true));
+        assert_eq!(sent("[{:a 1} {:a 2}]", 2).0.kind.map(|kind| matches!(kind, Kind::Values(_))), Some(true));
     }
 }

@@ -7,8 +7,9 @@ mod uses;
 use annals_db::{Db, ValueType};
 use annals_query::ast::{Clause, FindElem, Input, Pattern, Term, VarId};
 use annals_query::functions::Aggregate;
-use annals_query::{Argument, CheckedQuery};
-pub(crate) use inputs::convert;
+use annals_query::internal::{annotation, binding_clauses};
+use annals_query::{Argument, CheckedQuery, Prepared};
+pub(crate) use inputs::{KnownUsages, convert};
 
 use crate::Result;
 
@@ -17,7 +18,24 @@ use crate::Result;
 /// # Errors
 /// If a value cannot be converted to the type of its attribute. The span is that of its argument.
 pub fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Result<()> {
-    convert(checked, arguments, &[])
+    convert(checked, &KnownUsages::new(checked), arguments, &[])
+}
+
+/// The types of a prepared query. They are the same for all arguments that it fits.
+pub(crate) struct Signature {
+    pub(crate) columns: Vec<Option<ValueType>>,
+    pub(crate) inputs: KnownUsages,
+}
+
+impl Signature {
+    pub(crate) fn of<'a>(prepared: &'a Prepared, arguments: &[Argument]) -> &'a Signature {
+        annotation(prepared, || {
+            let (checked, types) = (prepared.checked(), Types::of(prepared.checked(), arguments));
+            let columns =
+                checked.query.find.elements.iter().map(|element| types.of_column(element)).collect();
+            Signature { columns, inputs: KnownUsages::new(checked) }
+        })
+    }
 }
 
 /// What is known of a query's variables.
@@ -39,7 +57,7 @@ impl<'a> Types<'a> {
         Types { checked, databases }
     }
 
-    /// The type that all values of a column have, if that is known.
+    /// The type that all values of a column have, apart from nil, if that is known.
     pub fn of_column(&self, element: &FindElem) -> Option<ValueType> {
         match element {
             FindElem::Var(var, _) => self.of_var(*var),
@@ -57,10 +75,11 @@ impl<'a> Types<'a> {
         if self.checked.query.inputs.iter().any(binds) {
             return None;
         }
-        let mut types = self.checked.query.clauses.iter().filter_map(|clause| match clause {
-            Clause::Pattern(pattern) => self.in_pattern(pattern, var),
-            _ => None,
-        });
+        let mut types =
+            binding_clauses(&self.checked.query.clauses, var).iter().filter_map(|clause| match clause {
+                Clause::Pattern(pattern) => self.in_pattern(pattern, var),
+                _ => None,
+            });
         let first = types.next()?;
         first.filter(|_| types.all(|other| other == first))
     }

@@ -3,12 +3,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use annals_db::internal::{attempt_has_missed, outside_attempt};
 use annals_db::schema::built_in::attr;
 use annals_db::{Attribute, Context, Db, EntityId, Functions, Limits, T, TxBody, transact};
 use annals_edn::{Code, Edn, Error};
 use annals_query::policy::Policies;
 use annals_wire::error_location::in_field;
-use annals_wire::internal::warning_to_wire;
+use annals_wire::internal::{decode_tx_data, warning_to_wire};
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
@@ -45,6 +46,12 @@ pub struct Evaluated {
     pub encoded: Bytes,
 }
 
+enum Purpose {
+    Commit,
+    /// It only reads segments, and its result is discarded.
+    Rehearsal,
+}
+
 impl Evaluator<'_> {
     /// Evaluates a request at the time `now_ms`, under the policy of its author if it has one, and applies it to
     /// `value` with [`Db::apply`].
@@ -58,16 +65,15 @@ impl Evaluator<'_> {
         author: Option<&Author>,
         now_ms: i64,
     ) -> Result<Evaluated, Error> {
-        self.evaluate_checking(value, request, author, now_ms, None)
+        self.evaluate_checking((value, request, author), now_ms, None, Purpose::Commit)
     }
 
     fn evaluate_checking(
         &self,
-        value: &Db,
-        request: &Request,
-        author: Option<&Author>,
+        (value, request, author): (&Db, &Request, Option<&Author>),
         now_ms: i64,
         warnings: Option<&HeldWarnings>,
+        purpose: Purpose,
     ) -> Result<Evaluated, Error> {
         let context = Context {
             now: now_ms,
@@ -87,18 +93,28 @@ impl Evaluator<'_> {
         if encoded.len() > MAX_BODY_BYTES && !has_changes_within_limit(&body, encoded.len()) {
             return Err(too_large(encoded.len()));
         }
-        let evaluated = Evaluated { after: value.apply(&body)?, body, encoded: encoded.into() };
-        if let Some(held) = warnings.filter(|_| !author.is_some_and(Author::has_read_policy)) {
-            let located = |(write, warning)| match &state {
-                Some(state) => warning_to_wire(&locate_in_commit(warning, state, write)),
-                None => warning_to_wire(&locate(warning, request)),
-            };
-            let mut found = transaction_warnings((value, &evaluated.after), &evaluated.body, &parsed);
-            let whole = parsed.first().map(|forms| forms.span).unwrap_or_default();
-            found.extend(in_functions.into_iter().map(|warning| (0, warning.at(whole))));
-            held.add(&evaluated, found.into_iter().map(located).collect());
+        let apply = |before: &Db| {
+            let evaluated = Evaluated { after: before.apply(&body)?, body, encoded: encoded.into() };
+            if let Some(held) = warnings.filter(|_| !author.is_some_and(Author::has_read_policy)) {
+                let located = |(write, warning)| match &state {
+                    Some(state) => warning_to_wire(&locate_in_commit(warning, state, write)),
+                    None => warning_to_wire(&locate(warning, request)),
+                };
+                let mut found = transaction_warnings((value, &evaluated.after), &evaluated.body, &parsed);
+                let whole = parsed.first().map(|forms| forms.span).unwrap_or_default();
+                found.extend(in_functions.into_iter().map(|warning| (0, warning.at(whole))));
+                held.add(&evaluated, found.into_iter().map(located).collect());
+            }
+            Ok(evaluated)
+        };
+        match purpose {
+            _ if attempt_has_missed() => {
+                Err(Error::new(Code::SegmentUnavailable, "a segment is being fetched"))
+            }
+            // This extends the timeline of `value`, so it must not be repeated.
+            Purpose::Commit => outside_attempt(|| apply(value)),
+            Purpose::Rehearsal => apply(&value.fork()),
         }
-        Ok(evaluated)
     }
 
     fn transact(
@@ -143,7 +159,12 @@ pub fn evaluate_with_warnings(
     now_ms: i64,
     warnings: &HeldWarnings,
 ) -> Result<Evaluated, Error> {
-    evaluator.evaluate_checking(value, request, author, now_ms, Some(warnings))
+    evaluator.evaluate_checking((value, request, author), now_ms, Some(warnings), Purpose::Commit)
+}
+
+/// Reads the segments that [`evaluate_with_warnings`] would, and has no other effect.
+pub fn rehearse(evaluator: &Evaluator<'_>, inputs: (&Db, &Request, Option<&Author>), now_ms: i64) {
+    drop(evaluator.evaluate_checking(inputs, now_ms, Some(&HeldWarnings::default()), Purpose::Rehearsal));
 }
 
 /// The state of a serializable transaction, if the request is a valid commit of one.
@@ -201,11 +222,7 @@ fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {
             let no_text = |_| Error::new(Code::EdnInvalidToken, "transaction data is not valid UTF-8");
             annals_edn::read_one(text.map_err(no_text)?)
         }
-        DataFormat::Values => {
-            let forms = v1::ValueList::decode(request.tx_data.clone());
-            let forms = forms.map_err(|error| Error::new(Code::InvalidArgument, error.to_string()))?;
-            annals_wire::db::tx_data(value, &v1::TransactionData { data: Some(Data::Forms(forms)) })
-        }
+        DataFormat::Values => decode_tx_data(value, &request.tx_data),
     }
 }
 

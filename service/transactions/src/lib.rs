@@ -7,6 +7,7 @@
 //! describes the commit, [`catalog`] converts the names and options of databases, and [`errors`] has shared errors.
 //! [`stream`] is the protocol of a stream of transactions, over either writer, and [`serializable`] that of transactions
 //! with reads. `fence` makes the rejection of a resent transaction final, and `warnings` finds likely mistakes.
+//! `lookahead` fetches the segments of queued requests while the first one waits.
 
 mod author;
 pub mod catalog;
@@ -14,6 +15,7 @@ mod chain;
 pub mod errors;
 mod evaluate;
 mod fence;
+mod lookahead;
 mod read_token;
 mod report;
 mod request;
@@ -30,8 +32,9 @@ pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::author::possible_ids;
-    pub use crate::evaluate::evaluate_with_warnings;
+    pub use crate::evaluate::{evaluate_with_warnings, rehearse};
     pub use crate::fence::{fence_for, is_fence, is_resending, resending};
+    pub use crate::lookahead::{Lookahead, Queued, fetch_ahead};
     pub use crate::read_token::with_read_token;
     pub use crate::serializable::preview_with_warnings;
     pub use crate::serializable::token::note_truncated;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use annals_db::{Db, EntityId, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
-use annals_wire::db::{datoms_of, incarnation_to_wire};
-use annals_wire::internal::as_final;
+use annals_wire::db::incarnation_to_wire;
+use annals_wire::internal::{as_final, datoms_with_idents};
 use annals_wire::v1;
 use bytes::Bytes;
 
@@ -133,9 +133,12 @@ fn readable_report(
 /// A transaction's datoms as columns. Attributes have the names of that time, so that a resend gets the same report.
 fn datom_chunk(value: &Db, body: &Bytes) -> Result<v1::Chunk, Error> {
     let (body, failure) = (TxBody::decode(body)?, OnceCell::new());
-    let chunk = datoms_of(&body, |a| {
+    let chunk = datoms_with_idents(&body, |a, idents| {
         let ident = value.ident_at(a.entity(), body.t).map_err(|error| failure.set(error));
-        ident.ok().flatten().map_or_else(|| a.entity().to_string(), |ident| ident.as_str().to_owned())
+        match ident.ok().flatten() {
+            Some(ident) => idents.push_str(ident.as_str()),
+            None => idents.push_str(&a.entity().to_string()),
+        }
     });
     failure.into_inner().map_or(Ok(chunk), Err)
 }

@@ -2,6 +2,7 @@
 
 use annals_edn::{Code, Error};
 use annals_wire::footprint::{MessageType, edn_bytes};
+use annals_wire::internal::encode_values;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
@@ -44,7 +45,7 @@ impl Request {
     /// content.
     #[must_use]
     pub fn of_values(tx_id: u128, forms: &v1::ValueList) -> Self {
-        Self::of_message(tx_id, forms)
+        Self::of_message(tx_id, encode_values(forms))
     }
 
     /// Whether the data is the state of a serializable transaction. Its field number does not occur in a list of values.
@@ -52,8 +53,8 @@ impl Request {
         self.format == DataFormat::Values && self.tx_data.first() == Some(&TRANSACTION_KEY)
     }
 
-    fn of_message(tx_id: u128, message: &impl Message) -> Self {
-        let tx_data = Bytes::from(message.encode_to_vec());
+    fn of_message(tx_id: u128, encoded: Vec<u8>) -> Self {
+        let tx_data = Bytes::from(encoded);
         // Differs from the hash of text with the same bytes.
         let request_hash = hash(&tx_data).rotate_left(1);
         Self { tx_id, request_hash, tx_data, format: DataFormat::Values }
@@ -104,7 +105,7 @@ pub fn request_of(tx_id: &[u8], text: String, data: Option<&v1::TransactionData>
             Err(Error::new(Code::InvalidArgument, "tx_data and data cannot both be set")
                 .hint("use either the text field or the typed field"))
         }
-        Some((message, Data::Transaction(_))) => Ok(Request::of_message(tx_id, message)),
+        Some((message, Data::Transaction(_))) => Ok(Request::of_message(tx_id, message.encode_to_vec())),
         Some((_, Data::Forms(forms))) => Ok(Request::of_values(tx_id, forms)),
         Some((_, Data::Edn(text))) => Ok(Request::new(tx_id, Bytes::from(text.clone()))),
         None => Ok(Request::new(tx_id, Bytes::from(text))),

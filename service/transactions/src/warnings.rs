@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use annals_db::identify::{entid, ident_text};
+use annals_db::internal::overlapped;
 use annals_db::{AttrId, Batch, Columns, Datom, Db, EntityId, Partition, Range, TxBody, Value};
 use annals_edn::internal::WarningCode;
 use annals_edn::{Edn, Error, Keyword, Node};
@@ -69,7 +70,7 @@ fn revived<'a>(
     forms: impl Iterator<Item = Form<'a>>,
 ) -> Option<(Form<'a>, Error)> {
     let named = forms.filter_map(|form| Some((form, asserted_id(before, form.edn)?)));
-    let (form, e) = named.take(MAX_LOOKUPS).find(|(_, e)| {
+    let (form, e) = first(named.take(MAX_LOOKUPS), |(_, e)| {
         let datoms = &body.datoms[body.datoms.partition_point(|datom| datom.e < *e)..];
         let mut datoms = datoms.iter().take_while(|datom| datom.e == *e).peekable();
         let is_only_added = datoms.peek().is_some() && datoms.all(|datom| datom.added);
@@ -112,7 +113,7 @@ fn orphaned<'a>(
         return None;
     }
     of(true).for_each(|(_, moved)| detached.retain(|(_, part)| *part != moved));
-    let (a, part) = detached.into_iter().find(|(_, part)| has_facts(after, *part) == Some(true))?;
+    let (a, part) = first(detached, |(_, part)| has_facts(after, *part) == Some(true))?;
     let form = forms.find(|form| replaced_attributes(after, form.edn).any(|replaced| replaced == a))?;
     let ident = &after.schema().attribute(a)?.ident;
     let message = format!("entity {part} is no longer a value of the component {ident}, but is not deleted");
@@ -156,6 +157,11 @@ fn is_named(db: &Db, form: &Edn, names: &[&str]) -> bool {
         Node::Long(n) => EntityId::from_long(*n).and_then(|e| db.schema().ident(e)).is_some_and(is_listed),
         _ => false,
     }
+}
+
+/// The first of `items` that passes `test`, whose reads overlap.
+fn first<X: Copy>(items: impl IntoIterator<Item = X>, test: impl Fn(&X) -> bool) -> Option<X> {
+    overlapped(items, |item| Ok(test(item).then_some(*item))).map_while(Result::ok).flatten().next()
 }
 
 fn has_facts(db: &Db, e: EntityId) -> Option<bool> {

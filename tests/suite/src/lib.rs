@@ -33,3 +33,8 @@ pub use pending::Pending;
 pub use runner::{Outcome, run_case};
 pub use suite::{Selection, Tally, run_files};
 pub use system::{Attribute, Committed, Database, Datom, Point, Source, System, View};
+
+/// Runs the serializable transaction of the manual's page on Rust as a doctest. Its other programs need a server.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/clients/rust.md")]
+struct RustPage;

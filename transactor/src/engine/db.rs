@@ -20,8 +20,9 @@ use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
+use annals_store::internal::{cache_of, carry_over, tidy_among};
 use annals_store::{Probe, RemoteSegments, Store};
-use annals_transactions::internal::{HeldWarnings, evaluate_with_warnings};
+use annals_transactions::internal::{HeldWarnings, evaluate_with_warnings, rehearse};
 use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
 use annals_transport::process::memory::{self, Reservation};
@@ -32,7 +33,7 @@ use super::Receipt;
 use super::job_progress::JobProgress;
 use super::{Author, CommittedRequest, DatabaseSize, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::Config;
-use crate::machine::{REFERENCES_VERSION, RootRef, Tx, WORD_INDEX_VERSION};
+use crate::machine::{ID_LEVELS_VERSION, REFERENCES_VERSION, RootRef, Tx, WORD_INDEX_VERSION};
 use index_jobs::IndexJobs;
 use maintenance::Maintenance;
 use rate_limiter::RateLimiter;
@@ -43,13 +44,6 @@ use store_marker::StoreMarker;
 const SMALL_BYTES: usize = 1 << 10;
 /// The memory that evaluating a transaction takes for each of its datoms.
 const DATOM_BYTES: usize = 256;
-
-/// Removing excised data from a cache is best effort, so a failure is only logged.
-fn log_purge_failure(done: Result<(), Error>) {
-    if let Err(error) = done {
-        tracing::warn!(%error, "could not remove excised data from the disk cache");
-    }
-}
 
 /// Evaluates with an [`Evaluator`] on [`Db`] values.
 pub struct DbEngine {
@@ -157,15 +151,13 @@ impl DbEngine {
         self.maintenance.poll(value);
         let _reservation =
             (request.tx_data.len() > SMALL_BYTES).then(|| self.reserve(request)).transpose()?;
-        let evaluator =
-            Evaluator { limits: self.limits, functions: &*self.functions, policies: &self.policies };
         let with_progress = |error| match author.and_then(Author::policy) {
             // The progress of an index job reveals the size of the database.
             Some(_) => error,
             None => self.index_jobs.with_progress(error, value.incarnation()),
         };
         let Evaluated { after, body, encoded } =
-            evaluate_with_warnings(&evaluator, (value, request, author), now_ms, &self.warnings)
+            evaluate_with_warnings(&self.evaluator(), (value, request, author), now_ms, &self.warnings)
                 .map_err(with_progress)?;
         self.check_supported(after.schema())?;
         let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
@@ -173,8 +165,16 @@ impl DbEngine {
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
+    fn evaluator(&self) -> Evaluator<'_> {
+        Evaluator { limits: self.limits, functions: &*self.functions, policies: &self.policies }
+    }
+
     fn has_word_indexes(&self) -> bool {
         self.cluster_version.load(Relaxed) >= WORD_INDEX_VERSION
+    }
+
+    fn has_id_levels(&self) -> bool {
+        self.cluster_version.load(Relaxed) >= ID_LEVELS_VERSION
     }
 
     /// Rejects a schema that a member of an earlier release could not read.
@@ -218,6 +218,11 @@ impl DbEngine {
         self.named.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Removes the data that was excised before `base` from the disk cache.
+    fn tidy(&self, store: &Store, base: &Base) {
+        tidy_among(&cache_of(store), base, &|other| self.named().contains(&other));
+    }
+
     fn store(&self) -> Result<&Store, Error> {
         let none = || {
             Error::new(Code::Unsupported, "this member runs in memory and has no indexes")
@@ -249,7 +254,7 @@ impl Engine for DbEngine {
     fn open(&self, incarnation: Incarnation, _options: Options, root: &RootRef) -> Result<Db, Error> {
         let store = self.store()?;
         let (base, _) = store.open_root(incarnation, Hash(root.hash))?;
-        log_purge_failure(store.tidy(&base));
+        self.tidy(store, &base);
         Ok(Db::open(base))
     }
 
@@ -269,6 +274,10 @@ impl Engine for DbEngine {
         now_ms: i64,
     ) -> Result<Decision<Db>, Error> {
         self.decide(value, request, Some(author), now_ms)
+    }
+
+    fn rehearse(&self, value: &Db, request: &Request, author: Option<&Author>, now_ms: i64) {
+        rehearse(&self.evaluator(), (value, request, author), now_ms);
     }
 
     fn recorded_principal(&self, value: &Db, t: u64) -> Result<Option<Arc<str>>, Error> {
@@ -324,7 +333,7 @@ impl Engine for DbEngine {
 
     fn build_all(&self, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
         let built = match self.store() {
-            Ok(store) => batch::build(store, jobs, self.has_word_indexes()),
+            Ok(store) => batch::build(store, jobs, self.has_word_indexes(), self.has_id_levels()),
             Err(error) => return vec![Err(error); jobs.len()],
         };
         // This thread may now be idle, and the allocator would keep the buffers of the jobs.
@@ -335,7 +344,7 @@ impl Engine for DbEngine {
     fn rebase(&self, value: &Db, root: &RootRef, name: &str) -> Result<Db, Error> {
         let base = self.published(value.incarnation(), root)?;
         if value.has_excised() {
-            log_purge_failure(self.store()?.tidy(&base));
+            self.tidy(self.store()?, &base);
         }
         let value = value.adopt(base)?;
         if self.named().contains(&value.incarnation()) {
@@ -349,6 +358,19 @@ impl Engine for DbEngine {
         Ok(value)
     }
 
+    fn carry_over(&self, old: &Db, new: &Db) {
+        let (Some(store), Some(from), Some(to)) = (&self.store, old.base(), new.base()) else { return };
+        carry_over(&cache_of(store), from, to);
+        if old.has_excised() {
+            // The writer has read the old root meanwhile.
+            self.tidy(store, to);
+        }
+    }
+
+    fn root_to_warm(&self, value: &Db) -> Option<Base> {
+        value.base().filter(|_| !value.has_excised()).cloned()
+    }
+
     fn begin_at(
         &self,
         incarnation: Incarnation,
@@ -357,7 +379,7 @@ impl Engine for DbEngine {
         name: &str,
     ) -> Result<Db, Error> {
         let base = self.published(incarnation, root)?;
-        log_purge_failure(self.store()?.tidy(&base));
+        self.tidy(self.store()?, &base);
         let value = Db::open(base);
         self.register_root(incarnation, root, name)?;
         Ok(value)

@@ -11,12 +11,19 @@ use annals_edn::{Code, Error};
 pub struct JobProgress {
     begun: Instant,
     written: AtomicU64,
+    /// The seconds since `begun` at the last read.
+    read_at: AtomicU64,
     cancelled: AtomicBool,
 }
 
 impl Default for JobProgress {
     fn default() -> Self {
-        Self { begun: Instant::now(), written: AtomicU64::new(0), cancelled: AtomicBool::new(false) }
+        Self {
+            begun: Instant::now(),
+            written: AtomicU64::new(0),
+            read_at: AtomicU64::new(0),
+            cancelled: AtomicBool::new(false),
+        }
     }
 }
 
@@ -36,6 +43,16 @@ impl JobProgress {
     /// Records the progress that another member reports.
     pub(crate) fn note(&self, written: u64) {
         self.written.store(written, Ordering::Relaxed);
+    }
+
+    /// Records that the job is reading. Each second of that counts as a byte, because a leader of any release abandons a
+    /// job whose bytes stop growing.
+    ///
+    /// # Errors
+    /// `CANCELLED` if the job was cancelled.
+    pub(crate) fn note_read(&self) -> Result<(), Error> {
+        let now = self.elapsed().as_secs();
+        self.add(usize::from(self.read_at.fetch_max(now, Ordering::Relaxed) < now))
     }
 
     /// Adds `bytes` to the number of bytes written.
@@ -63,5 +80,20 @@ impl CancelOnDrop {
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.cancelled.store(true, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_that_only_reads_makes_progress_and_can_be_cancelled() {
+        let begun = Instant::now().checked_sub(Duration::from_secs(2)).unwrap();
+        let job = Arc::new(JobProgress { begun, ..JobProgress::default() });
+        job.note_read().unwrap();
+        assert_eq!(job.written(), 1);
+        drop(CancelOnDrop::for_job(&job));
+        assert_eq!(job.note_read().unwrap_err().code(), Code::Cancelled);
     }
 }

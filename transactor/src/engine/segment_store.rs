@@ -60,6 +60,15 @@ pub trait SegmentStore: Send + Sync {
     /// `DATA_LOSS` if it is corrupt; storage errors, also if the store is unreachable.
     fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error>;
 
+    /// [`SegmentStore::get`] for each segment. The store may read them all at once.
+    #[doc(hidden)]
+    fn get_all<'a>(
+        &'a self,
+        hashes: &'a [RootHash],
+    ) -> Box<dyn Iterator<Item = Result<Option<Bytes>, Error>> + 'a> {
+        Box::new(hashes.iter().map(|hash| self.get(hash)))
+    }
+
     /// Stores segments durably. Blocks.
     ///
     /// # Errors

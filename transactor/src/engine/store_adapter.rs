@@ -67,6 +67,16 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
         self.0.segment(hash)
     }
 
+    fn get_all<'a>(
+        &'a self,
+        hashes: &'a [RootHash],
+    ) -> Box<dyn Iterator<Item = Result<Option<Bytes>, Error>> + 'a> {
+        match self.0.segment_store().concurrency() {
+            1 => Box::new(hashes.iter().map(|hash| self.get(hash))),
+            _ => self.0.segment_store().get_all(hashes),
+        }
+    }
+
     fn put(&self, segments: Vec<Bytes>) -> Result<(), Error> {
         self.0.keep(segments)
     }

@@ -7,22 +7,24 @@
 //! heartbeat reports a confirmation only if it is newer than the subscription. It thus tells the subscriber that the
 //! rules before it are current, even if another cluster has given it a higher revision.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transport::internal::{FeedItems, FeedRequests, OnWake};
 use annals_wire::db::{incarnation_from_wire, limits_to_wire};
 use annals_wire::feed::FeedItem;
 use annals_wire::v1::subscribe_request::Request as Ask;
 use annals_wire::v1::subscribe_response::Message;
 use annals_wire::{to_status, v1};
-use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::cursors::{Cursors, message, position_of};
 use crate::engine::Engine;
@@ -58,9 +60,9 @@ pub(crate) async fn start<E: Engine>(
     group: GroupMember<E>,
     draining: CancellationToken,
     version: u32,
-    mut requests: Streaming<v1::SubscribeRequest>,
-) -> Result<BoxStream<'static, Out>, Status> {
-    let greeting = tokio::time::timeout(GREETING, requests.message()).await;
+    mut requests: FeedRequests,
+) -> Result<FeedItems, Status> {
+    let greeting = tokio::time::timeout(GREETING, requests.try_next()).await;
     let first = greeting.map_err(|_| {
         Status::deadline_exceeded("timed out waiting for the first message of the subscription")
     })??;
@@ -103,13 +105,16 @@ pub(crate) async fn start<E: Engine>(
     let subscription =
         Subscription { group, out, entry, cursors, changes, until, version, rules, unconfirmed_since };
     tokio::spawn(subscription.run(requests, draining));
-    let stream =
-        futures_util::stream::unfold(out_rx, |mut rx| async move { rx.recv().await.map(|item| (item, rx)) });
-    Ok(stream.boxed())
+    Ok(ReceiverStream::new(out_rx).boxed())
 }
 
 fn applied(positions: &[v1::FeedPosition]) -> impl Iterator<Item = (Incarnation, u64)> {
     positions.iter().filter_map(position_of).map(|(id, (t, _))| (id, t))
+}
+
+/// The status of a subscription during a drain.
+pub(crate) fn shutting_down() -> Status {
+    to_status(&Error::new(Code::Draining, "this transactor is shutting down"))
 }
 
 fn not_here(message: &str) -> Status {
@@ -173,16 +178,14 @@ enum End {
 }
 
 impl<E: Engine> Subscription<E> {
-    async fn run(mut self, requests: Streaming<v1::SubscribeRequest>, draining: CancellationToken) {
+    async fn run(mut self, requests: FeedRequests, draining: CancellationToken) {
         let mut outside = self.group.parts().raft.outside();
         let end = tokio::select! {
-            end = self.follow(requests) => end,
-            true = async { outside.wait_for(|outside| *outside).await.is_ok() } => {
+            end = self.follow(OnWake::new(requests)) => end,
+            true = OnWake::new(async { outside.wait_for(|outside| *outside).await.is_ok() }) => {
                 End::Told(not_here("this member has diverged from its cluster"))
             }
-            () = draining.cancelled() => {
-                End::Told(to_status(&Error::new(Code::Draining, "this transactor is shutting down")))
-            }
+            () = OnWake::new(draining.cancelled()) => End::Told(shutting_down()),
         };
         if let End::Told(status) = end {
             // The subscriber may have disconnected already.
@@ -190,11 +193,20 @@ impl<E: Engine> Subscription<E> {
         }
     }
 
-    async fn follow(&mut self, mut requests: Streaming<v1::SubscribeRequest>) -> End {
-        let mut status = self.group.parts().raft.status();
+    async fn follow(&mut self, mut requests: OnWake<FeedRequests>) -> End {
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut rules = self.group.committed().watch_rules();
+        let watched = (self.group.parts().raft.status(), self.group.committed().watch_rules(), ticks);
+        let heartbeats = stream::unfold(watched, async |(mut status, mut rules, mut ticks)| {
+            tokio::select! {
+                _ = status.changed() => {}
+                // A heartbeat sends the rules too.
+                _ = rules.changed() => {}
+                _ = ticks.tick() => {}
+            }
+            Some(((), (status, rules, ticks)))
+        });
+        let mut heartbeats = pin!(OnWake::new(heartbeats));
         // The snapshot covers all changes so far.
         self.changes.take();
         if let Err(end) = self.begin().await {
@@ -210,11 +222,8 @@ impl<E: Engine> Subscription<E> {
             }
             let step = tokio::select! {
                 changed = self.changes.changed() => changed.map_err(|_| End::Gone),
-                // Sends the rules too.
-                _ = rules.changed() => self.heartbeat().await,
-                _ = status.changed() => self.heartbeat().await,
-                _ = ticks.tick() => self.heartbeat().await,
-                request = requests.message() => self.hear_all(request, &mut requests),
+                _ = heartbeats.next() => self.heartbeat().await,
+                request = requests.try_next() => self.hear_all(request, &mut requests),
             };
             if let Err(end) = step {
                 return end;
@@ -235,9 +244,9 @@ impl<E: Engine> Subscription<E> {
     fn hear_all(
         &mut self,
         first: Result<Option<v1::SubscribeRequest>, Status>,
-        requests: &mut Streaming<v1::SubscribeRequest>,
+        requests: &mut OnWake<FeedRequests>,
     ) -> Result<(), End> {
-        let arrived = std::iter::from_fn(|| requests.message().now_or_never());
+        let arrived = std::iter::from_fn(|| requests.try_next().now_or_never());
         std::iter::once(first)
             .chain(arrived)
             .take(REQUESTS_PER_ROUND)
@@ -307,7 +316,10 @@ impl<E: Engine> Subscription<E> {
     /// Sends `item`, after the rules if they have changed.
     async fn send(&mut self, item: FeedItem) -> Result<(), End> {
         loop {
-            let reserved = tokio::time::timeout(STALLED, self.out.reserve()).await;
+            let reserved = match self.out.try_reserve() {
+                Ok(permit) => Ok(Ok(permit)),
+                Err(_) => tokio::time::timeout(STALLED, self.out.reserve()).await,
+            };
             let permit = reserved.map_err(|_| stalled())?.map_err(|_| End::Gone)?;
             match unsent_rules(&mut self.rules, self.version)? {
                 Some(rules) => permit.send(Ok(message(Message::Access(rules.to_wire())))),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
+use annals_store::internal::HotList;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
@@ -74,6 +75,13 @@ impl GrpcCalls {
         request.set_timeout(HOLD_WITHIN);
         let response = AdminServiceClient::new(self.channel(leader)?).checkpoint(request).await;
         response.map(drop).map_err(|status| annals_wire::from_status(&status))
+    }
+
+    /// Reports the leader's hot leaves to a member, or requests them if `list` is empty.
+    pub(crate) async fn share_hot_segments(&self, id: NodeId, list: &HotList) -> Option<HotList> {
+        let request = v1::ShareHotSegmentsRequest { peer_server: None, hashes: list.encode() };
+        let response = self.client(id).ok()?.share_hot_segments(request).await.ok()?;
+        Some(HotList::decode(&response.get_ref().hashes))
     }
 
     /// Reports to a member which superseded roots are still in use.

@@ -1,6 +1,6 @@
 //! The writer of one database: its queue, its speculative value and its requests in flight.
 //!
-//! Callers and the completion task briefly lock the inbox. All other state belongs to the evaluator that runs the
+//! Callers and the completion task briefly lock the inbox. All other state belongs to the thread that has claimed the
 //! actor.
 
 use std::collections::VecDeque;
@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use annals_db::internal::LogScans;
 use annals_edn::Error;
+use annals_transactions::internal::Lookahead;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -44,6 +45,8 @@ pub(super) struct Work {
     pub(super) fenced_by: Option<Error>,
     /// What its reverts have read of the log outside the evaluator.
     pub(super) scans: LogScans,
+    /// The segments that were fetched for it before its evaluation.
+    pub(super) lookahead: Lookahead,
 }
 
 /// The outcome of a section, as reported to the actor.
@@ -175,6 +178,7 @@ impl<E: Engine> Actor<E> {
             stages,
             fenced_by: None,
             scans: LogScans::default(),
+            lookahead: Lookahead::default(),
         });
         Ok(true)
     }
@@ -217,7 +221,7 @@ impl<E: Engine> Actor<E> {
         self.state.lock().expect("the evaluator state lock is not poisoned")
     }
 
-    /// True if the caller must put it into the ready queue.
+    /// True if the caller must put it into the ready queue, or use its state and release it.
     pub(super) fn claim(&self) -> bool {
         // Both flags are sequentially consistent: either this call sees that the turn has ended, or `release` sees this
         // call.
@@ -256,10 +260,12 @@ impl<E: Engine> EvaluatorState<E> {
 
     /// Whether it has no request to evaluate, to reject or to wait for.
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty()
-            && self.deferred.is_empty()
-            && self.parked.is_empty()
-            && self.unsettled.is_empty()
+        !self.has_requests() && self.unsettled.is_empty()
+    }
+
+    /// Whether it has a request that is not in a section.
+    pub(super) fn has_requests(&self) -> bool {
+        !(self.queue.is_empty() && self.deferred.is_empty() && self.parked.is_empty())
     }
 
     /// Whether a request can be evaluated now. Otherwise an arrival or a settled section leads to the next turn.

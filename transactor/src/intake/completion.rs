@@ -7,7 +7,7 @@ use annals_wire::db::not_found;
 use tokio::sync::mpsc;
 
 use super::Shared;
-use super::actor::Settled;
+use super::actor::{Actor, Settled};
 use super::gate::Epoch;
 use super::submit::{MAX_ENTRIES_IN_FLIGHT, Permits};
 use super::turn::Job;
@@ -99,5 +99,23 @@ fn settle<E: Engine>(shared: &Shared<E>, job: Job<E>, outcome: &SectionOutcome) 
         }
     };
     actor.settle(settled);
-    shared.workers.schedule(&actor);
+    follow_up(shared, &actor);
+}
+
+/// Has `actor` process its settled sections. That takes a turn only if requests are waiting.
+fn follow_up<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) {
+    if !actor.claim() {
+        return;
+    }
+    actor.begin();
+    let mut state = actor.state();
+    actor.collect(&mut state);
+    let has_requests = state.has_requests();
+    if state.is_idle() {
+        shared.actors.retire(actor);
+    }
+    drop(state);
+    if actor.release() || has_requests {
+        shared.workers.schedule(actor);
+    }
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use annals_db::Incarnation;
+use annals_db::internal::attempt_has_missed;
 use annals_edn::{Code, Error};
 use annals_transactions::errors::{reused, unknown_outcome};
 use annals_transactions::internal::{is_resending, possible_ids};
@@ -109,7 +110,7 @@ impl Pending {
         }
     }
 
-    /// Runs `evaluate` with the flag that a cancellation sets.
+    /// Runs `evaluate` with the flag that a cancellation sets. If it misses a segment, the request is queued again.
     ///
     /// # Errors
     /// `CANCELLED` if the request is cancelled before this returns; the error of `evaluate`.
@@ -120,7 +121,7 @@ impl Pending {
     ) -> Result<T, Error> {
         let stop = Arc::new(AtomicBool::new(false));
         let result = self.advance(tx_id, Stage::Running(Arc::clone(&stop))).and_then(|()| evaluate(&stop));
-        self.advance(tx_id, Stage::Decided).and(result)
+        self.advance(tx_id, if attempt_has_missed() { Stage::Queued } else { Stage::Decided }).and(result)
     }
 
     /// Makes a request cancellable again after an evaluation that has decided nothing. Returns the flag that stops its scan.

@@ -1,5 +1,6 @@
 //! The spans of a transaction in the writer: `queue`, `evaluate` and `raft commit`.
 
+use annals_db::internal::attempt_has_missed;
 use annals_transport::{RequestContext, child_span};
 use tracing::Span;
 use tracing::field::Empty;
@@ -11,19 +12,25 @@ use crate::raft::trace_contexts;
 pub(super) struct Stages {
     context: RequestContext,
     waiting: Span,
+    /// The span of an evaluation that has missed a segment, which the next one continues.
+    interrupted: Option<Span>,
 }
 
 impl Stages {
     /// Begins the wait for an evaluator, as part of the current request.
     pub(super) fn queued() -> Self {
-        Self { context: RequestContext::current(), waiting: child_span!("queue") }
+        Self { context: RequestContext::current(), waiting: child_span!("queue"), interrupted: None }
     }
 
     /// Ends the wait, and runs `evaluate` in the context of the request.
     pub(super) fn evaluate<T>(&mut self, database: &str, evaluate: impl FnOnce() -> T) -> T {
         self.waiting = Span::none();
         self.context.in_scope(|| {
-            child_span!("evaluate", db.system.name = "annals", db.namespace = database).in_scope(evaluate)
+            let begin = || child_span!("evaluate", db.system.name = "annals", db.namespace = database);
+            let span = self.interrupted.take().unwrap_or_else(begin);
+            let result = span.in_scope(evaluate);
+            self.interrupted = attempt_has_missed().then_some(span);
+            result
         })
     }
 

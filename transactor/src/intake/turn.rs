@@ -1,5 +1,5 @@
 //! One turn of a database on an evaluator: process settled sections, validate the speculative value, then evaluate
-//! requests until the turn ends.
+//! requests until the turn ends. A request that misses a segment ends it, and the next turn fetches ahead for the queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use annals_edn::Error;
 use annals_transactions::catching_panics;
 use annals_transactions::errors::not_applied;
-use annals_transactions::internal::{fence_for, is_fence};
+use annals_transactions::internal::{Lookahead, Queued, fence_for, fetch_ahead, is_fence};
 use annals_wire::db::not_found;
 use annals_wire::internal::as_final;
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ use super::actor::{Actor, DeferredRefusal, EvaluatorState, Speculation, Work};
 use super::gate::{Epoch, Phase};
 use super::interrupt::interruptible;
 use super::{Receipt, Shared, log_scan};
-use crate::engine::{Author, Decision, Engine, Request, find_as};
+use crate::engine::{Author, CommittedRequest, Decision, Engine, Request, find_as};
 use crate::machine::{Lineage, RECOVERY_VERSION, Section, Tx};
 use crate::raft::{not_leader, unknown_outcome};
 
@@ -172,13 +172,19 @@ fn evaluate<E: Engine>(
         {
             break;
         }
-        let Some(mut work) = state.queue.pop_front() else { break };
+        let has_unsent = !section.txs.is_empty();
+        let Some(mut work) = state.queue.pop_front_if(|work| !work.lookahead.is_waiting(has_unsent)) else {
+            if !has_unsent && !state.queue.is_empty() {
+                look_ahead(&*shared.engine, state, now_ms);
+            }
+            break;
+        };
         if state.follows_parked(&work) {
             state.parked.push(work);
             continue;
         }
         shared.actors.uncount(actor, &mut work);
-        if let Some((tx, one)) = one(shared, actor, state, work, now_ms) {
+        if let Some((tx, one)) = one(shared, actor, state, work, (now_ms, has_unsent)) {
             bytes += tx.body.len();
             section.txs.push(tx);
             accepted.extend(one);
@@ -187,14 +193,40 @@ fn evaluate<E: Engine>(
     (!section.txs.is_empty()).then(|| Job { actor: Arc::clone(actor), epoch, section, accepted })
 }
 
+/// Fetches what the queued requests will read, while the first one waits. Blocks for at most one round trip.
+fn look_ahead<E: Engine>(engine: &E, state: &mut EvaluatorState<E>, now_ms: i64) {
+    let Some(Speculation { value, .. }) = &state.speculation else { return };
+    let queue = state.queue.iter_mut().map(|Work { lookahead, request, author, sent_id, .. }| Queued {
+        lookahead,
+        request,
+        author: author.as_ref(),
+        sent_id: *sent_id,
+    });
+    let rehearse =
+        |request: &Request, author: Option<&Author>| engine.rehearse(value, request, author, now_ms);
+    fetch_ahead(queue, |author, sent_id| find(engine, value, author, sent_id), rehearse);
+}
+
+fn find<E: Engine>(
+    engine: &E,
+    value: &E::Value,
+    author: Option<&Author>,
+    sent_id: u128,
+) -> Result<Option<CommittedRequest>, Error> {
+    match author {
+        Some(author) => find_as(engine, value, author, sent_id),
+        None => engine.find(value, sent_id),
+    }
+}
+
 /// Evaluates one request on the speculative value. Returns the transaction that has advanced the value, which is either
-/// the accepted request or the fence of a rejected one.
+/// the accepted request or the fence of a rejected one. A request that misses a segment returns to the queue.
 fn one<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
     mut work: Work,
-    now_ms: i64,
+    (now_ms, has_unsent): (i64, bool),
 ) -> Option<(Tx, Option<Accepted>)> {
     if state.is_cut(&work) {
         follow(shared, actor, state, work);
@@ -202,9 +234,10 @@ fn one<E: Engine>(
     }
     let speculation = state.speculation.as_mut()?;
     let (engine, value, author) = (&*shared.engine, &speculation.value, work.author.as_ref());
-    let known = match author {
-        Some(author) => find_as(engine, value, author, work.sent_id),
-        None => engine.find(value, work.sent_id),
+    let find = || find(engine, value, author, work.sent_id);
+    let Some(known) = work.lookahead.attempt(&work.request, has_unsent, find) else {
+        state.queue.push_front(work);
+        return None;
     };
     match known {
         Ok(None) => {}
@@ -225,7 +258,13 @@ fn one<E: Engine>(
         }
     }
     let evaluate = || evaluated(engine, actor, value, &work.request, author, now_ms);
-    match work.stages.evaluate(&actor.slot.name, || work.scans.in_writer(evaluate)) {
+    let evaluate = || work.stages.evaluate(&actor.slot.name, || work.scans.in_writer(evaluate));
+    let Some(outcome) = work.lookahead.attempt(&work.request, has_unsent, evaluate) else {
+        state.queue.push_front(work);
+        return None;
+    };
+    work.lookahead = Lookahead::default();
+    match outcome {
         Err(_) if work.scans.is_needed() => {
             log_scan::park(shared, actor, state, work);
             None

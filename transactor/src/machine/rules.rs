@@ -29,6 +29,8 @@ pub(crate) const REFERENCES_VERSION: u32 = 4;
 pub(crate) const LOAD_VERSION: u32 = 4;
 /// The first cluster version that has final rejections, and timelines in its snapshots.
 pub(crate) const RECOVERY_VERSION: u32 = 5;
+/// The first cluster version whose roots may have several levels of client ids.
+pub(crate) const ID_LEVELS_VERSION: u32 = 5;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]

@@ -52,6 +52,9 @@ pub(super) const READ_MAX_BYTES: usize = 1 << 20;
 /// The same limit, in entries.
 pub(super) const READ_MAX_ENTRIES: u64 = 256;
 
+/// A command up to this size is read once, although it may wait in memory until it is applied.
+const SMALL_COMMAND_BYTES: usize = 2 << 10;
+
 /// The log of one member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct DiskLog {
@@ -191,8 +194,8 @@ impl RaftLogReader<Types> for DiskLog {
         self.entries(start, end, usize::MAX)
     }
 
-    /// Returns the entries to apply, with empty commands. openraft collects a thousand or more of them regardless of their
-    /// size, so the state machine reads each [command](DiskLog::command) only when it applies it.
+    /// Returns the entries to apply, with empty commands in place of large ones. openraft collects a thousand or more of
+    /// them regardless of their size, so the state machine reads such a [command](DiskLog::command) only when it applies it.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
@@ -209,7 +212,9 @@ impl RaftLogReader<Types> for DiskLog {
             }
             let mut piece = log.entries(from, end, READ_MAX_BYTES)?;
             for entry in &mut piece {
-                if let EntryPayload::Normal(command) = &mut entry.payload {
+                if let EntryPayload::Normal(command) = &mut entry.payload
+                    && command.0.len() > SMALL_COMMAND_BYTES
+                {
                     command.0 = Bytes::new();
                 }
             }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::runtime::Runtime;
 use crate::machine::CommandResult;
 
 /// A Raft member's id, which is never reused.
@@ -34,12 +35,6 @@ impl fmt::Display for CommandBytes {
         fmt::Debug::fmt(self, f)
     }
 }
-
-#[cfg(not(test))]
-type Runtime = openraft_rt_tokio::TokioRuntime;
-/// Tokio with reproducible election timeouts, for the simulation.
-#[cfg(test)]
-type Runtime = super::seeded_runtime::SeededRuntime;
 
 openraft::declare_raft_types!(
     pub(crate) Types:

@@ -177,7 +177,9 @@ impl<E: Engine> DatabaseSlot<E> {
     pub(crate) fn set_tip(&self, tip: Tip<E::Value>) {
         let t = tip.t;
         *self.tip.write().expect("the tip lock is not poisoned") = tip;
-        self.reached.send_if_modified(|known| std::mem::replace(known, t) != t);
+        // A waiter checks the value after it has subscribed, so without one there is nobody to notify.
+        self.reached
+            .send_if_modified(|known| std::mem::replace(known, t) != t && self.reached.receiver_count() > 0);
     }
 
     /// Resets the slot to the `tip` of a snapshot, whose adopted root covers everything up to `covered_t`.

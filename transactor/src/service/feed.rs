@@ -78,7 +78,9 @@ impl<E: Engine> StreamingService<v1::SubscribeRequest> for Subscribe<E> {
         let Service { group, draining } = self.0.clone();
         let version = supported_version(request.metadata().get("user-agent").map(|agent| agent.as_bytes()));
         Box::pin(async move {
-            subscribe::start(group, draining, version, request.into_inner()).await.map(Response::new)
+            subscribe::start(group, draining, version, Box::pin(request.into_inner()))
+                .await
+                .map(Response::new)
         })
     }
 }

@@ -123,22 +123,10 @@ where
         let attempt = match (phase, group.leader_elsewhere()) {
             (Phase::Following { .. }, Some((id, member))) if may_forward => {
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
-                let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
-                let call = span.in_scope(|| Box::pin(remote(channel, maybe_applied))).instrument(span);
-                let call = async {
-                    tokio::select! {
-                        biased;
-                        answer = call => answer,
-                        error = replaced(group, id) => Err(to_status(&error)),
-                    }
-                };
-                let answer = tokio::time::timeout_at(deadline, call).await;
-                maybe_applied |=
-                    answer.is_err() || matches!(&answer, Ok(Err(status)) if may_have_acted(status));
-                answer.map_or_else(
-                    |_| Err(no_leader()),
-                    |answer| answer.map(Response::into_inner).map_err(|status| from_status(&status)),
-                )
+                let call = || remote(channel, maybe_applied);
+                let (answer, has_acted) = Box::pin(at_leader(group, id, deadline, call)).await;
+                maybe_applied |= has_acted;
+                answer
             }
             (Phase::Following { .. }, _) => Err(no_leader()),
             // A new cluster does not have its version yet.
@@ -156,6 +144,29 @@ where
         }
     };
     Err(if maybe_applied { conclude(error) } else { error })
+}
+
+/// Makes one attempt at `leader`. Also returns whether it may have taken effect although it failed.
+async fn at_leader<E: Engine, T, R: Future<Output = Result<Response<T>, Status>>>(
+    group: &GroupMember<E>,
+    leader: NodeId,
+    deadline: Instant,
+    call: impl FnOnce() -> R,
+) -> (Result<T, Error>, bool) {
+    let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
+    let call = span.in_scope(|| Box::pin(call())).instrument(span);
+    let call = async {
+        tokio::select! {
+            biased;
+            answer = call => answer,
+            error = replaced(group, leader) => Err(to_status(&error)),
+        }
+    };
+    match tokio::time::timeout_at(deadline, call).await {
+        Ok(Ok(response)) => (Ok(response.into_inner()), false),
+        Ok(Err(status)) => (Err(from_status(&status)), may_have_acted(&status)),
+        Err(_) => (Err(no_leader()), true),
+    }
 }
 
 /// Waits until another member has taken over from `leader`, and the requests in flight have had time to complete.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_store::Hash;
-use annals_store::internal::{Upload, is_loss};
+use annals_store::internal::{HotList, Upload, has_all, is_loss};
 use annals_transport::context::note_database;
 use annals_wire::db::limits_to_wire;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
@@ -20,8 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::engine::Engine;
 use crate::engine::job_progress::JobProgress;
+use crate::engine::{Engine, SegmentStore};
 use crate::group::{GroupMember, blocking};
 use crate::indexing::collector;
 use crate::indexing::index_job::build_for_leader;
@@ -36,7 +36,7 @@ use super::leader_forward::Origin;
 const MAX_HASHES: usize = 1_024;
 /// Uploaded segments are made durable in batches of this size.
 const BATCH_BYTES: usize = 16 << 20;
-/// Segments that are read ahead of a slow reader.
+/// Responses that are prepared ahead of a slow reader, unless the segments come from a bucket.
 const AHEAD: usize = 2;
 /// The size of the transactions in one response. A single one may be three times as large, which any client accepts.
 const TAIL_BYTES: usize = 1 << 20;
@@ -53,6 +53,35 @@ const MIN_UPLOAD_LEASE: Duration = Duration::from_secs(10);
 pub(super) struct Service<E: Engine> {
     group: GroupMember<E>,
     draining: CancellationToken,
+}
+
+/// Uploaded segments that have not been stored yet. They are stored even if their call fails, so that the client need
+/// not send them again.
+struct Arrived {
+    store: Arc<dyn SegmentStore>,
+    upload: Option<Upload>,
+    segments: Vec<Bytes>,
+    bytes: usize,
+}
+
+impl Arrived {
+    /// Takes the segments, and returns the blocking work that stores them.
+    fn take(&mut self) -> impl FnOnce() -> Result<(), Error> + use<> {
+        let (store, upload, segments) = (self.store.clone(), self.upload, std::mem::take(&mut self.segments));
+        self.bytes = 0;
+        move || match upload {
+            Some(Upload { id, lease }) => store.put_uploaded(id, lease, segments),
+            None => store.put(segments),
+        }
+    }
+}
+
+impl Drop for Arrived {
+    fn drop(&mut self) {
+        if let (false, Ok(runtime)) = (self.segments.is_empty(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn_blocking(self.take());
+        }
+    }
 }
 
 impl<E: Engine> Service<E> {
@@ -117,28 +146,24 @@ impl<E: Engine> SegmentService for Service<E> {
         let upload = self.upload_of(&request);
         let v1::FetchRequest { hashes, names_only } = request.into_inner();
         let hashes = names(&hashes).map_err(|error| to_status(&error))?;
-        let (store, (send, receive)) = (self.group.store().clone(), mpsc::channel(AHEAD));
+        let store = self.group.store().clone();
+        // While the segments of one round trip to a bucket are sent, the next ones are read.
+        let (send, receive) = mpsc::channel(store.concurrency().max(AHEAD));
         tokio::task::spawn_blocking(move || {
-            let contains = |name: &RootHash| match upload.zip(store.backing_store()) {
-                Some((upload, store)) => upload.has(store, &Hash(*name)),
-                None => store.contains(name),
+            let respond = |(name, found): (&RootHash, Result<Option<Bytes>, Error>)| {
+                let response = fetched(name, found);
+                let is_last = response.is_err();
+                send.blocking_send(response.map_err(|error| to_status(&error))).is_ok() && !is_last
             };
-            for name in hashes {
-                let found = match names_only {
-                    true => contains(&name).then(Bytes::new),
-                    false => match store.get(&name) {
-                        // The caller would take a segment that is missing everywhere for lost.
-                        Err(error) if !is_loss(&error) => {
-                            return drop(send.blocking_send(Err(to_status(&error))));
-                        }
-                        read => read.unwrap_or_default(),
-                    },
-                };
-                let (hash, missing) = (Bytes::copy_from_slice(&name), found.is_none());
-                let answer = v1::FetchResponse { hash, missing, data: found.unwrap_or_default() };
-                if send.blocking_send(Ok(answer)).is_err() {
-                    return;
-                }
+            if names_only {
+                let present = present(&*store, &hashes, upload);
+                hashes
+                    .iter()
+                    .zip(present.into_iter().map(|is_here| Ok(is_here.then(Bytes::new))))
+                    .all(respond)
+            } else {
+                let read = hashes.chunks(store.concurrency()).flat_map(|some| store.get_all(some));
+                hashes.iter().zip(read).all(respond)
             }
         });
         let mut response = Response::new(ReceiverStream::new(receive));
@@ -152,27 +177,20 @@ impl<E: Engine> SegmentService for Service<E> {
         &self,
         request: Request<tonic::Streaming<v1::KeepRequest>>,
     ) -> Result<Response<v1::KeepResponse>, Status> {
-        let upload = self.upload_of(&request);
+        let (store, upload) = (self.group.store().clone(), self.upload_of(&request));
+        let mut arrived = Arrived { store, upload, segments: Vec::new(), bytes: 0 };
         let mut segments = request.into_inner();
-        let (mut some, mut bytes) = (Vec::new(), 0);
         loop {
             let next = segments.message().await?;
-            let last = next.is_none();
+            let is_last = next.is_none();
             if let Some(next) = next {
-                bytes += next.data.len();
-                some.push(next.data);
+                arrived.bytes += next.data.len();
+                arrived.segments.push(next.data);
             }
-            if last || bytes >= BATCH_BYTES {
-                let (store, batch) = (self.group.store().clone(), std::mem::take(&mut some));
-                let put = move || match upload {
-                    Some(Upload { id, lease }) => store.put_uploaded(id, lease, batch),
-                    None => store.put(batch),
-                };
-                let kept = blocking(&self.group, put).await;
-                kept.map_err(|error| to_status(&error))?;
-                bytes = 0;
+            if is_last || arrived.bytes >= BATCH_BYTES {
+                blocking(&self.group, arrived.take()).await.map_err(|error| to_status(&error))?;
             }
-            if last {
+            if is_last {
                 return Ok(Response::new(v1::KeepResponse {}));
             }
         }
@@ -200,6 +218,23 @@ impl<E: Engine> SegmentService for Service<E> {
         let roots = names(&request.get_ref().roots).map_err(|error| to_status(&error))?;
         collector::renew(&self.group, &roots).await;
         Ok(Response::new(v1::RenewLeasesResponse {}))
+    }
+
+    async fn share_hot_segments(
+        &self,
+        request: Request<v1::ShareHotSegmentsRequest>,
+    ) -> Result<Response<v1::ShareHotSegmentsResponse>, Status> {
+        let v1::ShareHotSegmentsRequest { peer_server, hashes } = request.into_inner();
+        let lists = self.group.hot_lists();
+        let hashes = match peer_server {
+            None if hashes.is_empty() => lists.of_writer.borrow().encode(),
+            Some(_) if hashes.is_empty() => lists.of_peer_servers().encode(),
+            sender => {
+                lists.record(sender, HotList::decode(&hashes));
+                Bytes::new()
+            }
+        };
+        Ok(Response::new(v1::ShareHotSegmentsResponse { hashes }))
     }
 
     async fn read_tail(
@@ -236,6 +271,24 @@ impl<E: Engine> SegmentService for Service<E> {
         });
         Ok(Response::new(ReceiverStream::new(receive)))
     }
+}
+
+/// Which of the segments `store` has. It claims them for `upload`, if there is one.
+fn present(store: &dyn SegmentStore, names: &[RootHash], upload: Option<Upload>) -> Vec<bool> {
+    match store.backing_store() {
+        Some(store) => has_all(store, &Vec::from_iter(names.iter().copied().map(Hash)), upload),
+        None => names.iter().map(|name| store.contains(name)).collect(),
+    }
+}
+
+fn fetched(name: &RootHash, read: Result<Option<Bytes>, Error>) -> Result<v1::FetchResponse, Error> {
+    let found = match read {
+        // The caller would take a segment that is missing everywhere for lost.
+        Err(error) if !is_loss(&error) => return Err(error),
+        read => read.unwrap_or_default(),
+    };
+    let (hash, missing) = (Bytes::copy_from_slice(name), found.is_none());
+    Ok(v1::FetchResponse { hash, missing, data: found.unwrap_or_default() })
 }
 
 /// The databases of a request, each with the number of its build.

@@ -45,7 +45,7 @@ async fn decide<E: Engine>(
     group: &GroupMember<E>,
     caller: &Caller,
     may_forward: bool,
-    call: v1::TransactRequest,
+    call: &v1::TransactRequest,
 ) -> Result<v1::TransactResponse, Error> {
     let author = Author::of(caller, &call.database)?;
     let deadline = Instant::now() + timeout(call.timeout_ms);
@@ -133,7 +133,7 @@ impl<E: Engine> TransactService for Service<E> {
         let request = settled(request, |call| &mut call.answer_bytes);
         let call = timed(request, |call| &mut call.timeout_ms);
         let caller = origin.caller.on_behalf_of(&call.caller).map_err(|error| to_status(&error))?;
-        let answer = decide(&self.group, &caller, origin.may_forward, call).await;
+        let answer = decide(&self.group, &caller, origin.may_forward, &call).await;
         if let Ok(v1::TransactResponse { report: Some(report), .. }) = &answer {
             note_t(report.t);
         }
@@ -149,7 +149,7 @@ impl<E: Engine> TransactService for Service<E> {
             let (caller, group) = (connection.on_behalf_of(&call.caller), group.clone());
             async move {
                 let caller = caller.map_err(|error| to_status(&error))?;
-                decide(&group, &caller, true, call).await.map_err(|error| to_status(&error))
+                decide(&group, &caller, true, &call).await.map_err(|error| to_status(&error))
             }
         });
         Ok(Response::new(answers))

@@ -131,7 +131,12 @@ impl Reindexed {
         let transfer = reporter.start_transfer();
         let scratch = self.scratch.clone();
         let segments: Arc<RemoteSegments> = Arc::new(move |names| {
-            names.iter().map(|name| Ok((*name, scratch.stored_anywhere(&Hash(*name))?))).collect()
+            let hashes = Vec::from_iter(names.iter().copied().map(Hash));
+            Ok(names
+                .iter()
+                .copied()
+                .zip(annals_store::internal::stored_anywhere(&scratch, &hashes)?)
+                .collect())
         });
         let store = location::open_fetching(to, segments, transfer.counter())?;
         let (incarnation, name, root, t) = (self.old.incarnation, self.old.name.clone(), self.root, self.t);

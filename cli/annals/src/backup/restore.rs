@@ -1,30 +1,22 @@
 //! Creates a database from a backup, at any t that the backup covers, or as a fork of another database.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use annals_client::internal::{Upload, restore_at_once};
+use annals_client::internal::restore_at_once;
 use annals_client::{Client, Code, Error};
 use annals_db::build::replay::Replay;
 use annals_db::internal::build_replayed;
-use annals_db::segment::{Base, Build, Hash};
+use annals_db::segment::{Build, Hash};
 use annals_db::{Db, Lineage, T};
+use annals_store::internal::{reachable, stored_anywhere};
 use annals_store::{Kept, Store};
-use bytes::Bytes;
-use futures_util::stream::{FuturesUnordered, TryStreamExt};
 use tempfile::TempDir;
 
 use super::copy::no_transactions;
 use super::progress::Reporter;
+use super::upload::{Segments, upload_and_publish};
 use super::{INDEX_TIMEOUT, blocking, location};
 
-/// The size at which a batch of segments is sent to the cluster.
-const UPLOAD_BYTES: usize = 8 << 20;
-/// The number of batches in flight, so that one is sent while another is synced.
-const UPLOADS: usize = 3;
-/// How often the segments are uploaded. Their claims may expire, and a member that fails may take the only copy of some with it.
-const UPLOAD_ATTEMPTS: u32 = 5;
-/// The pause before the second attempt, which lets a member recover. Each later one is longer by as much.
-const UPLOAD_PAUSE: Duration = Duration::from_secs(1);
 /// The number of transactions that are read from the log at a time.
 const LOG_BATCH: usize = 1_000;
 /// The size at which replayed transactions are indexed, which bounds memory use.
@@ -61,10 +53,11 @@ pub async fn run(
 ) -> Result<Restored, Error> {
     let Staged { scratch, root, directory: _directory, .. } = stage(store, database, t).await?;
     let transfer = reporter.start_transfer();
-    let (all, count) = (Base::open(root, scratch.port())?.reachable()?, transfer.counter());
-    let stored = |hash: &Hash| scratch.stored_anywhere(hash).inspect(|it| count(it.len() as u64));
+    let (port, count) = (scratch.port(), transfer.counter());
+    let all = blocking(move || reachable(&*port, root)).await?;
+    let read = Arc::new(move |hashes: &[Hash]| stored_anywhere(&scratch, hashes));
     let restore = || restore_at_once(client, name, root.0.to_vec().into(), INDEX_TIMEOUT);
-    let info = upload_and_publish(client, &all, stored, restore).await?;
+    let info = upload_and_publish(client, &Segments { all: &all, read, on_sent: &count }, restore).await?;
     let bytes = transfer.finish();
     Ok(Restored { t: info.t, bytes })
 }
@@ -188,54 +181,4 @@ fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash
         }
     }
     index(&db, lineage)
-}
-
-/// Uploads those of `all` segments that the cluster is missing, and keeps them there until `publish` has an outcome. `stored`
-/// returns the bytes of one.
-pub async fn upload_and_publish<R, F: Future<Output = Result<R, Error>>>(
-    client: &Client,
-    all: &[Hash],
-    stored: impl Fn(&Hash) -> Result<Bytes, Error>,
-    publish: impl Fn() -> F,
-) -> Result<R, Error> {
-    let (upload, mut attempt) = (Upload::start(client), 1);
-    let outcome = loop {
-        if let Err(error) = send_missing(&upload, all, &stored).await {
-            break Err(error);
-        }
-        match publish().await {
-            Err(error) if error.code() == Code::SegmentUnavailable && attempt < UPLOAD_ATTEMPTS => {
-                tokio::time::sleep(UPLOAD_PAUSE * attempt).await;
-                attempt += 1;
-            }
-            outcome => break outcome,
-        }
-    };
-    upload.end().await;
-    outcome
-}
-
-async fn send_missing(
-    upload: &Upload,
-    all: &[Hash],
-    stored: impl Fn(&Hash) -> Result<Bytes, Error>,
-) -> Result<(), Error> {
-    let names: Vec<_> = all.iter().map(|hash| hash.0.to_vec().into()).collect();
-    let (mut batch, mut bytes, mut sent) = (Vec::new(), 0, FuturesUnordered::new());
-    for name in upload.lacking_segments(&names).await? {
-        let hash = <[u8; 32]>::try_from(&name[..]).map(Hash);
-        let hash = hash.map_err(|_| Error::new(Code::Internal, "the response contains a malformed hash"))?;
-        let stored = stored(&hash)?;
-        bytes += stored.len();
-        batch.push(stored);
-        if bytes >= UPLOAD_BYTES {
-            sent.push(upload.give_segments(std::mem::take(&mut batch)));
-            bytes = 0;
-        }
-        if sent.len() == UPLOADS {
-            sent.try_next().await?;
-        }
-    }
-    sent.extend((!batch.is_empty()).then(|| upload.give_segments(batch)));
-    sent.try_collect().await
 }

@@ -17,7 +17,13 @@ use crate::output::{line, note};
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn run(client: &Client, dry_run: bool) -> Outcome {
-    print(client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await?, dry_run)
+    let code = print(client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await?, dry_run)?;
+    if dry_run {
+        note(
+            "replaced segments count as needed for index.retain_seconds, and in a shared store for a day after they were written",
+        );
+    }
+    Ok(code)
 }
 
 /// Ends a conflict with a copy of the cluster. `target` has the options that select the cluster and the stores.

@@ -68,7 +68,7 @@ async fn plan(wanted: &Wanted, client: &Client, database: &str) -> Result<Plan, 
 }
 
 fn read(path: &Path) -> Result<Definitions, Failure> {
-    let text = annals_files::text::decode(bytes_of(path)?, None)?;
+    let text = annals_files::text::decode(bytes_of(path)?.to_vec(), None)?;
     if text.guessed {
         let message = format!("{} is not valid UTF-8", path.display());
         return Err(Error::new(Code::InvalidArgument, message).hint("save it as UTF-8").into());

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use annals_client::{Edn, TxId};
 use annals_edn::{Code, Error, Keyword};
-use annals_files::internal::Converter;
+use annals_files::internal::{Content, Converter, Spool, read_source};
 use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::source::Records;
 use annals_files::{Plan, Quotes, Reading, Source};
@@ -25,13 +25,13 @@ use crate::args::ImportArguments;
 use crate::failure::prefixed;
 use crate::output::progress::Progress;
 
-/// The maximum file size. A file is held in memory while it is imported.
+/// The maximum file size, with which the number of a record fits into 32 bits.
 pub const MAX_FILE_BYTES: u64 = 4 << 30;
 
 /// The number of records that a thread parses at a time.
 const PART_RECORDS: usize = 1_000;
 
-/// One file to import, held in memory.
+/// One file to import. A large one is read from a temporary copy, which cannot change meanwhile.
 pub struct ImportFile {
     /// The path as given on the command line.
     pub path: PathBuf,
@@ -75,7 +75,7 @@ impl ImportFile {
         ImportFile::of(path, bytes_of(path)?, reading)
     }
 
-    fn of(path: &Path, bytes: Vec<u8>, reading: &Reading) -> Result<ImportFile, Error> {
+    fn of(path: &Path, bytes: Content, reading: &Reading) -> Result<ImportFile, Error> {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&bytes);
         let in_file = |error| prefixed(path.display(), &error);
@@ -84,7 +84,7 @@ impl ImportFile {
             hasher.update(format!("\0{name}\0{}", value.as_deref().unwrap_or("\0")).as_bytes());
         }
         let content = *hasher.finalize().as_bytes();
-        let source = Source::read(&unpacked.path, unpacked.bytes, reading).map_err(in_file)?;
+        let source = read_source(&unpacked.path, unpacked.bytes, reading).map_err(in_file)?;
         source.check_has_records().map_err(in_file)?;
         Ok(ImportFile {
             path: path.to_path_buf(),
@@ -108,7 +108,7 @@ impl ImportFile {
     }
 
     /// Parses the `bytes` of the file, and applies the options of the command to its cells.
-    pub fn open(path: &Path, bytes: Vec<u8>, arguments: &ImportArguments) -> Result<ImportFile, Error> {
+    pub fn open(path: &Path, bytes: Content, arguments: &ImportArguments) -> Result<ImportFile, Error> {
         let mut file = ImportFile::of(path, bytes, &arguments.reading())?;
         let arrays = arguments.arrays.iter().filter(|column| file.source.read_as_arrays(column));
         file.arrays = arrays.cloned().collect();
@@ -374,22 +374,23 @@ fn id_of(hasher: &blake3::Hasher) -> TxId {
 }
 
 /// The content of a file; `-` is standard input.
-pub fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
+pub fn bytes_of(path: &Path) -> Result<Content, Error> {
     if path == Path::new("-") {
-        return read_rest(path, Vec::new(), std::io::stdin());
+        return read_rest(path, &[], std::io::stdin());
     }
     let file = File::open(path).map_err(|error| unreadable(path, &error))?;
     let length = file.metadata().map_err(|error| unreadable(path, &error))?.len();
     if length > MAX_FILE_BYTES {
         return Err(too_large(path));
     }
-    read_rest(path, Vec::with_capacity(usize::try_from(length).unwrap_or_default()), file)
+    read_rest(path, &[], file)
 }
 
-/// The content of a file of which `bytes` have been read.
-pub fn read_rest(path: &Path, mut bytes: Vec<u8>, rest: impl Read) -> Result<Vec<u8>, Error> {
-    rest.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
-    if bytes.len() as u64 > MAX_FILE_BYTES { Err(too_large(path)) } else { Ok(bytes) }
+/// The content of a file of which `head` has been read.
+pub fn read_rest(path: &Path, head: &[u8], rest: impl Read) -> Result<Content, Error> {
+    let (mut all, mut spool) = (head.chain(rest).take(MAX_FILE_BYTES + 1), Spool::default());
+    let length = std::io::copy(&mut all, &mut spool).map_err(|error| unreadable(path, &error))?;
+    if length > MAX_FILE_BYTES { Err(too_large(path)) } else { spool.finish() }
 }
 
 /// The error for a file that cannot be opened or read.

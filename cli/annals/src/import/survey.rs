@@ -1,7 +1,8 @@
 //! Compares the records of a file with the database before anything is written: which records update existing
 //! entities, which repeat a key, and which entity ids refer to nothing.
 //!
-//! It parses the file once, or only its key columns, and holds its keys in memory. Records that cannot be parsed are rejected later.
+//! It parses the file, or only its key columns, and holds a hash of each key. The keys that the database may have are
+//! parsed again, a few at a time. Records that cannot be parsed are rejected later.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
@@ -74,8 +75,8 @@ struct Scan<'a> {
     /// For each attribute, the first record of each key so far, by the hash of the key. A collision takes the next number.
     /// A file of 4 GiB has fewer than 2³² records.
     seen: BTreeMap<Keyword, FxHashMap<u32, u32>>,
-    /// The keys that the database may have, with their records.
-    keys: BTreeMap<Keyword, Vec<(usize, Edn)>>,
+    /// For each attribute, the records with a key that the database may have.
+    keys: BTreeMap<Keyword, Vec<u32>>,
     /// The ids to which the file gives facts.
     described: HashSet<i64>,
 }
@@ -97,18 +98,26 @@ impl Survey {
         {
             survey.appends = survey.appends || has_values(&reader, attribute).await?;
         }
-        for (attribute, mut keys) in keys {
+        let mut key_columns = file.entities(true);
+        for (attribute, records) in keys {
             if attribute.as_str() != ID && !has_values(&reader, &attribute).await? {
                 continue;
             }
-            if known.resolve(&attribute).is_some_and(|it| it.value_type == Type::Long) {
-                drop_larger(&reader, &attribute, &mut keys).await?;
-            }
-            resolve_slots(client, database, &mut keys).await?;
-            let found = look_up(client, database, &attribute, &keys).await?;
-            for (at, _) in found.into_iter().filter(|(at, _)| entities.read(*at).is_ok()) {
-                survey.effects[at] = Effect::Updates;
-                survey.updated_by.insert(attribute.clone());
+            let is_long = known.resolve(&attribute).is_some_and(|it| it.value_type == Type::Long);
+            let largest =
+                if is_long && records.len() > CHUNK { largest(&reader, &attribute).await? } else { None };
+            for some in records.chunks(CHUNK) {
+                let mut keys = keys_of(&mut key_columns, &attribute, some);
+                // The keys of appended rows are usually above all existing ones.
+                keys.retain(|(_, key)| {
+                    key.as_long().zip(largest).is_none_or(|(key, largest)| key <= largest)
+                });
+                resolve_slots(client, database, &mut keys).await?;
+                let found = look_up(client, database, &attribute, &keys).await?;
+                for (at, _) in found.into_iter().filter(|(at, _)| entities.read(*at).is_ok()) {
+                    survey.effects[at] = Effect::Updates;
+                    survey.updated_by.insert(attribute.clone());
+                }
             }
         }
         survey.schema.add_redefinitions(|at| survey.effects[at] != Effect::Creates);
@@ -229,12 +238,8 @@ impl<'a> Scan<'a> {
         }
         let may_exist =
             |(ident, value): &(&Keyword, &Edn)| self.new.get(ident.as_str()).is_none() && !has_name(value);
-        for (ident, value) in keys.into_iter().filter(may_exist) {
-            let value = match value.as_map() {
-                Some([(key, value), ..]) => Edn::vector(vec![key.clone(), value.clone()]),
-                _ => value.clone(),
-            };
-            self.keys.entry(ident.clone()).or_default().push((at, value));
+        for (ident, _) in keys.into_iter().filter(may_exist) {
+            self.keys.entry(ident.clone()).or_default().push(at as u32);
         }
     }
 
@@ -350,18 +355,24 @@ fn described_ids(file: &ImportFile) -> HashSet<i64> {
     (0..file.len()).filter_map(id).collect()
 }
 
-/// Removes the `keys` that are above all values of `attribute`, as those of appended rows usually are.
-async fn drop_larger(
-    reader: &Reader<'_>,
-    attribute: &Keyword,
-    keys: &mut Vec<(usize, Edn)>,
-) -> Result<(), Error> {
-    if keys.len() > CHUNK {
-        let query = format!("[:find ?v :where [_ {attribute} ?v] :order-by ?v :desc :limit 1]");
-        let largest = reader.rows(&query, &[]).await?.pop().and_then(|row| row[0].as_long());
-        keys.retain(|(_, key)| key.as_long().zip(largest).is_none_or(|(key, largest)| key <= largest));
+/// The values of the key `attribute` in `records`, each with its record, as a query takes them.
+fn keys_of(entities: &mut Entities<'_>, attribute: &Keyword, records: &[u32]) -> Vec<(usize, Edn)> {
+    let mut keys = Vec::with_capacity(records.len());
+    for at in records.iter().map(|at| *at as usize) {
+        let Ok(Some(form)) = entities.read(at) else { continue };
+        let values = entries(&form).filter(|(ident, value)| *ident == attribute && !has_name(value));
+        keys.extend(values.map(|(_, value)| match value.as_map() {
+            Some([(key, value), ..]) => (at, Edn::vector(vec![key.clone(), value.clone()])),
+            _ => (at, value.clone()),
+        }));
     }
-    Ok(())
+    keys
+}
+
+/// The largest value of a long attribute.
+async fn largest(reader: &Reader<'_>, attribute: &Keyword) -> Result<Option<i64>, Error> {
+    let query = format!("[:find ?v :where [_ {attribute} ?v] :order-by ?v :desc :limit 1]");
+    Ok(reader.rows(&query, &[]).await?.pop().and_then(|row| row[0].as_long()))
 }
 
 /// Replaces the lookup refs in the slots of tuples with entity ids, because a query does not resolve them.

@@ -8,6 +8,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
+use annals_files::internal::{Content, Spool};
 use flate2::read::MultiGzDecoder;
 
 use super::file::MAX_FILE_BYTES;
@@ -19,7 +20,7 @@ const PARQUET_SIGNATURE: &[u8] = b"PAR1";
 pub struct Unpacked {
     /// The path that a file with this content would have: `users.csv` for `users.csv.gz`.
     pub path: PathBuf,
-    pub bytes: Vec<u8>,
+    pub bytes: Content,
     /// What the conversion does not preserve.
     pub notes: Vec<String>,
     /// The columns that the names of its directories add to each row. A value can be null.
@@ -28,7 +29,7 @@ pub struct Unpacked {
 
 /// # Errors
 /// The file is corrupt, or too large when it is unpacked.
-pub fn unpack(path: &Path, bytes: Vec<u8>) -> Result<Unpacked, Error> {
+pub fn unpack(path: &Path, bytes: Content) -> Result<Unpacked, Error> {
     let mut file =
         Unpacked { path: path.to_owned(), bytes, notes: Vec::new(), partition: partitions::of(path) };
     if file.bytes.starts_with(GZIP_SIGNATURE) {
@@ -58,13 +59,13 @@ pub fn unpack(path: &Path, bytes: Vec<u8>) -> Result<Unpacked, Error> {
     Ok(file)
 }
 
-fn gunzip(packed: &[u8]) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::new();
-    MultiGzDecoder::new(packed).take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| {
+fn gunzip(packed: &[u8]) -> Result<Content, Error> {
+    let (mut unpacked, mut spool) = (MultiGzDecoder::new(packed).take(MAX_FILE_BYTES + 1), Spool::default());
+    let length = std::io::copy(&mut unpacked, &mut spool).map_err(|error| {
         Error::new(Code::InvalidArgument, format!("the gzip file is corrupt or truncated: {error}"))
             .hint("copy it again")
     })?;
-    check_size(bytes.len()).map(|()| bytes)
+    check_size(length as usize).and_then(|()| spool.finish())
 }
 
 fn check_size(bytes: usize) -> Result<(), Error> {

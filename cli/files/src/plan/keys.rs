@@ -1,6 +1,7 @@
 //! Checks that distinct keys stay distinct: two spellings of one value would silently merge their records.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
 
 use annals_edn::{Code, Edn, Error, Node};
 
@@ -8,29 +9,36 @@ use super::fields::Field;
 use super::types::type_flag;
 use crate::{Datum, Record, Source, Type};
 
+/// One value of a key.
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    /// The bits of a JSON number.
+    Number(u64),
+    /// What [`stored`] returns for a string or a cell.
+    Spelled(String),
+}
+
 /// Checks the key `field`, whose values are found by following the column names of `path`.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` for the first two values that are spelled differently and read as equal.
 pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> Result<(), Error> {
-    let mut seen = HashMap::<String, (usize, String)>::new();
-    let (mut numbers, column) = (HashMap::new(), path.last().map_or("", String::as_str));
-    for (at, record) in source.parsed() {
-        let mut values = Vec::new();
-        collect(&record, path, &mut values);
-        for datum in values {
-            let value_type = &field.attribute.value_type;
-            if let (Datum::Double(number), None) = (datum, source.sheet())
-                && let Some(first_at) = numbers.insert(number.to_bits(), at)
-            {
-                return Err(equal_numbers(column, value_type, [source.line(first_at), source.line(at)]));
+    let (hasher, value_type) = (RandomState::new(), &field.attribute.value_type);
+    let suspects = suspects(keys(source, path, field), &hasher);
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    let (mut seen, column) = (HashMap::<Key, (usize, String)>::new(), path.last().map_or("", String::as_str));
+    for (at, key, text) in
+        keys(source, path, field).filter(|(_, key, _)| suspects.contains(&hasher.hash_one(key)))
+    {
+        match (seen.get(&key), &key) {
+            (None, _) => _ = seen.insert(key, (at, text)),
+            (Some((first_at, _)), Key::Number(_)) => {
+                return Err(equal_numbers(column, value_type, [source.line(*first_at), source.line(at)]));
             }
-            let (Datum::Cell(text) | Datum::Text(text)) = datum else { continue };
-            let text = text.trim();
-            let Some(value) = value_type.read(datum, field.spelling) else { continue };
-            let (first_at, first) =
-                seen.entry(stored(&value, value_type)).or_insert_with(|| (at, text.to_owned()));
-            if *first != text {
+            (Some((_, first)), _) if *first == text => {}
+            (Some((first_at, first)), _) => {
                 let (one, other) = (source.line(*first_at), source.line(at));
                 let message = format!(
                     "the keys {first:?} in line {one} and {text:?} in line {other}, column {column:?}, are the same \
@@ -47,6 +55,38 @@ pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> R
         }
     }
     Ok(())
+}
+
+/// Each key with its record and its spelling. That of a JSON number is unknown.
+fn keys(source: &Source, path: &[String], field: &Field) -> impl Iterator<Item = (usize, Key, String)> {
+    let value_type = &field.attribute.value_type;
+    source.parsed().flat_map(move |(at, record)| {
+        let mut values = Vec::new();
+        collect(&record, path, &mut values);
+        let key = |datum: &Datum| match datum {
+            Datum::Double(number) if source.sheet().is_none() => {
+                Some((at, Key::Number(number.to_bits()), String::new()))
+            }
+            Datum::Cell(text) | Datum::Text(text) => {
+                let value = value_type.read(datum, field.spelling)?;
+                Some((at, Key::Spelled(stored(&value, value_type)), text.trim().to_owned()))
+            }
+            _ => None,
+        };
+        Vec::from_iter(values.into_iter().filter_map(key))
+    })
+}
+
+/// The hashes of the keys that may have several spellings. The keys themselves would take far more memory.
+fn suspects(keys: impl Iterator<Item = (usize, Key, String)>, hasher: &RandomState) -> HashSet<u64> {
+    let hashed = keys.enumerate().map(|(count, (_, key, text))| match key {
+        Key::Number(_) => (hasher.hash_one(&key), count as u64),
+        Key::Spelled(_) => (hasher.hash_one(&key), hasher.hash_one(text)),
+    });
+    let mut hashed = Vec::from_iter(hashed);
+    hashed.sort_unstable();
+    hashed.dedup();
+    hashed.windows(2).filter(|pair| pair[0].0 == pair[1].0).map(|pair| pair[0].0).collect()
 }
 
 /// The parser does not keep the spelling of a JSON number, so equal keys may have been `1.1` and `1.10`.

@@ -8,17 +8,13 @@ use annals_edn::reader::Forms;
 use crate::json;
 
 /// Every line, including blank ones, without its line break.
-pub fn lines(text: &str) -> Vec<Range<usize>> {
-    let mut lines = Vec::new();
-    let mut start = 0;
-    for (at, _) in text.match_indices('\n') {
-        lines.push(start..at);
-        start = at + 1;
-    }
-    if start < text.len() {
-        lines.push(start..text.len());
-    }
-    lines
+pub fn lines(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let mut next = 0;
+    text.split_terminator('\n').map(move |line| {
+        let start = next;
+        next += line.len() + 1;
+        start..start + line.len()
+    })
 }
 
 /// True if the first non-blank line is a complete object.
@@ -121,6 +117,7 @@ mod tests {
 
     #[test]
     fn lines_keep_their_numbers() {
+        let lines = |text| Vec::from_iter(lines(text));
         assert_eq!(lines("a\n\nb"), [0..1, 2..2, 3..4]);
         assert_eq!(lines("a\n"), std::slice::from_ref(&(0..1)));
         assert!(lines("").is_empty());

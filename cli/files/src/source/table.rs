@@ -13,6 +13,7 @@ use annals_edn::internal::counted;
 use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
 use super::layout::{self, Row};
 use super::lines::Lines;
+use super::positions::{PositionWriter, Positions};
 use crate::messages::{excerpt, malformed};
 use crate::names::{Header, is_called};
 use crate::reading::{Quotes, Reading};
@@ -65,7 +66,7 @@ impl Table {
         expected: Option<u8>,
         has_mark: bool,
         notes: &mut Vec<String>,
-    ) -> Result<(Table, Vec<Range<usize>>), Error> {
+    ) -> Result<(Table, Positions), Error> {
         let (text, quotes) = (lines.text, reading.quotes.unwrap_or_default());
         let (top, declared) = layout::declared_separator(text);
         let start =
@@ -114,7 +115,9 @@ impl Table {
         if reading.quotes.is_none() && !table.is_sheet && exported.is_none() {
             table.check_joined_rows(lines, &rows, usual_width(&sample, first), notes)?;
         }
-        rows.drain(..rows.len().min(usize::from(header.is_some())));
+        if header.is_some() {
+            rows.remove_first();
+        }
         Ok((table, rows))
     }
 
@@ -219,15 +222,15 @@ impl Table {
     }
 
     /// The position of each non-empty row from `start` on.
-    fn rows(&self, lines: Lines<'_>, mut start: usize) -> Result<Vec<Range<usize>>, Error> {
-        let (mut rows, mut cells) = (Vec::new(), Vec::new());
+    fn rows(&self, lines: Lines<'_>, mut start: usize) -> Result<Positions, Error> {
+        let (mut rows, mut cells) = (PositionWriter::default(), Vec::new());
         let failed = |bad| bad_quote(lines, bad);
         loop {
             let row = match self.dialect.plain_row(lines.text, start) {
                 None => self.dialect.next_row(lines.text, start, &mut cells).map_err(failed)?,
                 plain => plain,
             };
-            let Some(row) = row else { return Ok(rows) };
+            let Some(row) = row else { return rows.finish() };
             start = row.end;
             rows.push(row);
         }
@@ -238,20 +241,23 @@ impl Table {
     fn check_joined_rows(
         &self,
         lines: Lines<'_>,
-        rows: &[Range<usize>],
+        rows: &Positions,
         width: usize,
         notes: &mut Vec<String>,
     ) -> Result<(), Error> {
-        let spanning: Vec<_> =
-            rows.iter().filter(|row| has_line_break(&lines.text[(*row).clone()])).collect();
         let span = |row: &Range<usize>| format!("lines {} to {}", lines.at(row.start), lines.at(row.end));
-        if let Some(row) = spanning.iter().find(|row| self.looks_joined(lines.text, row, width)) {
-            let message = format!("quotes join {} into one row, but they look like separate rows", span(row));
-            return Err(malformed(message)
-                .hint("--quotes none reads them as separate rows, --quotes double as one row"));
+        let (mut first, mut count) = (None, 0);
+        for row in rows.iter().filter(|row| has_line_break(&lines.text[row.clone()])) {
+            if self.looks_joined(lines.text, &row, width) {
+                let message =
+                    format!("quotes join {} into one row, but they look like separate rows", span(&row));
+                return Err(malformed(message)
+                    .hint("--quotes none reads them as separate rows, --quotes double as one row"));
+            }
+            (first, count) = (first.or(Some(row)), count + 1);
         }
-        if let Some(row) = spanning.first() {
-            let rows = counted(spanning.len(), "row");
+        if let Some(row) = &first {
+            let rows = counted(count, "row");
             notes.push(format!("a quoted cell has line breaks in {rows}, for example {}", span(row)));
         }
         Ok(())

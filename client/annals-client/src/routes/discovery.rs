@@ -88,10 +88,15 @@ impl Routes {
         self.discovery.balancer_at[endpoint] = Some(now);
     }
 
+    /// Whether `id` leads to a balancer of requests.
+    pub(crate) fn is_balancer(&self, id: RouteId, now: Instant) -> bool {
+        self.discovery.is_balancer(id.endpoint, now)
+    }
+
     /// Drops the additional routes that are of no use. Returns the id of a trial if one should start.
     pub(crate) fn maintain(&mut self, now: Instant) -> Option<RouteId> {
         if self.all.iter().map(Route::waiting).sum::<usize>() >= 2 {
-            self.mark_busy(now);
+            self.busy_at = Some(now);
         }
         let reached = self.drop_useless(now);
         let is_wanted = self.is_busy(now) && reached > 0 && self.all.len() < MAX_ROUTES;

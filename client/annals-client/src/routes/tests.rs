@@ -5,9 +5,12 @@ use super::*;
 const MS: Duration = Duration::from_millis(1);
 const READ: Purpose = Purpose::Read(None);
 
+/// They take turns in the order of their endpoints.
 fn routes(endpoints: usize, policy: Policy) -> (Routes, Instant) {
     let (names, now) = (Vec::from_iter((0..endpoints).map(|at| format!("peer-{at}:4400"))), Instant::now());
-    (Routes { policy, ..Routes::new(&names, now) }, now)
+    let mut routes = Routes { policy, ..Routes::new(&names, now) };
+    routes.all.iter_mut().for_each(|route| route.turn = 0);
+    (routes, now)
 }
 
 /// The endpoints of `N` calls, one after the other.
@@ -39,9 +42,9 @@ fn a_failed_route_gets_one_call_per_interval_until_it_responds() {
     assert_eq!(choices(&mut routes, now), [0, 1, 2, 0, 1]);
     routes.failed(RouteId::listed(1), now);
     assert_eq!(choices(&mut routes, now), [2, 0, 2, 0, 2]);
-    assert_eq!(choices(&mut routes, now + RETRY_INTERVAL), [0, 1, 2, 0, 2]);
+    assert_eq!(choices(&mut routes, now + RETRY_INTERVAL), [1, 0, 2, 0, 2]);
     routes.succeeded(RouteId::listed(1), None, now);
-    assert_eq!(choices(&mut routes, now + RETRY_INTERVAL), [0, 1, 2, 0, 1]);
+    assert_eq!(choices(&mut routes, now + RETRY_INTERVAL), [1, 0, 2, 1, 0]);
 }
 
 #[test]
@@ -60,13 +63,14 @@ fn a_client_stays_with_one_server_until_it_is_busy() {
 }
 
 #[test]
-fn clients_that_become_busy_start_at_different_servers() {
-    let first_choice = |_| {
-        let (mut routes, now) = routes(2, Policy::WhenBusy);
+fn each_busy_client_has_its_own_order_of_servers() {
+    let order = |_| {
+        let (names, now) = (["a:1", "b:1", "c:1"].map(String::from), Instant::now());
+        let mut routes = Routes { policy: Policy::WhenBusy, ..Routes::new(&names, now) };
         (0..BUSY_CALLS).for_each(|_| routes.start_call(now));
-        choices::<1>(&mut routes, now)
+        choices::<3>(&mut routes, now)
     };
-    assert_eq!(std::collections::BTreeSet::from_iter((0..64).map(first_choice)).len(), 2);
+    assert_eq!(std::collections::BTreeSet::from_iter((0..256).map(order)).len(), 6);
 }
 
 #[test]
@@ -85,6 +89,17 @@ fn calls_avoid_a_route_that_is_slow_or_unready() {
     assert!(choices::<3>(&mut routes, later).contains(&1));
     routes.record(RouteId::listed(0), Sighting { is_ready: false, ..sighting(0, 3) }, later);
     assert!(!choices::<6>(&mut routes, later).contains(&0));
+}
+
+#[test]
+fn one_fast_route_makes_only_much_slower_ones_slow() {
+    for (slower, expected) in [(50, [0, 1, 2]), (100, [0, 0, 0])] {
+        let (mut routes, now) = routes(3, Policy::Always);
+        for (endpoint, ms) in [10, slower, slower].into_iter().enumerate() {
+            (0..SAMPLES).for_each(|_| routes.succeeded(RouteId::listed(endpoint), Some(ms * MS), now));
+        }
+        assert_eq!(choices(&mut routes, now), expected);
+    }
 }
 
 #[test]

@@ -29,7 +29,7 @@ export function Annotations({ transaction }: { transaction: Transaction }) {
     <dl className="facts">
       <dt>Committed</dt>
       <dd>
-        <CommitTime transaction={transaction} /> UTC
+        <CommitTime transaction={transaction} />
       </dd>
       <dt>Principal</dt>
       <dd>

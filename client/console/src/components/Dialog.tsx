@@ -10,7 +10,9 @@ interface Props {
 
 function open(dialog: HTMLDialogElement | null) {
   dialog?.showModal();
-  dialog?.querySelector<HTMLElement>("input, textarea:not([readonly])")?.focus();
+  (dialog?.querySelector("[data-autofocus]") ?? dialog)
+    ?.querySelector<HTMLElement>("input, textarea:not([readonly])")
+    ?.focus();
   // Closing returns the focus to where it was.
   return () => dialog?.close();
 }

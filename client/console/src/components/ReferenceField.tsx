@@ -12,7 +12,7 @@ const DELAY_MS = 150;
 
 const reveal = (element: HTMLElement | null) => element?.scrollIntoView({ block: "nearest" });
 
-export function ReferenceField({ attribute, label, entry, isInvalid, onChange }: FieldProps) {
+export function ReferenceField({ attribute, label, entry, isRequired, isInvalid, onChange }: FieldProps) {
   const list = useId();
   const [isOpen, setOpen] = useState(false);
   const [active, setActive] = useState(-1);
@@ -36,6 +36,7 @@ export function ReferenceField({ attribute, label, entry, isInvalid, onChange }:
       <input
         role="combobox"
         aria-label={label}
+        aria-required={isRequired}
         aria-invalid={isInvalid}
         aria-autocomplete="list"
         aria-expanded={targets.length > 0}

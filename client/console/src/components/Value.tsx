@@ -1,22 +1,29 @@
 // Shows stored values. They only ever become text nodes, or links with a known scheme.
 import { createContext, use, useState } from "react";
+import { excerpt, MAX_INLINE_LENGTH } from "../model/excerpt.ts";
 import { clip, formatInstant, plural } from "../model/format.ts";
 import type { Labels } from "../model/labels.ts";
 import { field, type Id, idOf, isNumeric, isObject, plain, toEdn, tOf, typeOf, type Value } from "../model/value.ts";
 import { useRoute } from "../state/route.ts";
 import { Dialog } from "./Dialog.tsx";
 
-const MAX_INLINE_LENGTH = 160;
 const MAX_UNTITLED_LENGTH = 24;
 const MAX_INLINE_ITEMS = 3;
 
 export const LabelsContext = createContext<Labels>(new Map());
 
-export function ValueView({ value, type }: { value: Value; type?: string | null }) {
+interface Props {
+  value: Value;
+  type?: string | null;
+  /** The values that it is compared with, and must not look the same as. */
+  others?: Value[];
+}
+
+export function ValueView({ value, type, others = [] }: Props) {
   if (value === null) return <span className="nil">–</span>;
   const isReference = type === "ref" && typeOf(value) === "long";
   if (isReference || (field(value, "db/id") !== null && Object.keys(value).length === 1)) {
-    return <EntityLink id={idOf(value)} />;
+    return <EntityLink id={idOf(value)} others={others.map(idOf)} />;
   }
   if (Array.isArray(value) && value.length > 0 && (type === "ref" || value.every(isEntity))) {
     return <ValueList values={value} type={type} />;
@@ -31,13 +38,13 @@ export function ValueView({ value, type }: { value: Value; type?: string | null 
   if (own === "uri" && /^https?:\/\//i.test(plain(value))) {
     return (
       <a href={plain(value)} target="_blank" rel="noreferrer">
-        {clip(plain(value), MAX_INLINE_LENGTH)}
+        {excerpt(plain(value), others.map(plain))}
       </a>
     );
   }
-  if (own === "string" && value !== "") return <LongText text={plain(value)} className="string" />;
-  if (isNumeric(own)) return <LongText text={plain(value)} className="number" />;
-  return <LongText text={own === "uuid" ? plain(value) : toEdn(value)} className={`literal ${own}`} />;
+  const className = isNumeric(own) ? "number" : own === "string" && value !== "" ? "string" : `literal ${own}`;
+  const textOf = className.startsWith("literal") && own !== "uuid" ? toEdn : plain;
+  return <LongText text={textOf(value)} others={others.map(textOf)} className={className} />;
 }
 
 const isEntity = (value: Value) => isObject(value) && field(value, "db/id") !== null && Object.keys(value).length === 1;
@@ -54,12 +61,14 @@ export function ValueList({ values, type }: { values: Value[]; type?: string | n
   );
 }
 
-export function EntityLink({ id }: { id: Id }) {
-  const [route, label, t] = [useRoute(), use(LabelsContext).get(id), tOf(id)];
+export function EntityLink({ id, others = [] }: { id: Id; others?: Id[] }) {
+  const [route, labels, t] = [useRoute(), use(LabelsContext), tOf(id)];
   if (t !== undefined) return <TransactionLink t={t} />;
+  const label = labels.get(id);
+  const isAmbiguous = label !== undefined && others.some((other) => labels.get(other) === label);
   return (
     <a className={label ? "chip" : "chip id"} href={route.to("entity", { e: id })} title={`Entity ${id}`}>
-      {label ?? shortId(id)}
+      {isAmbiguous ? `${shortId(id)} ${label}` : (label ?? shortId(id))}
     </a>
   );
 }
@@ -75,14 +84,14 @@ export function TransactionLink({ t }: { t: number }) {
   );
 }
 
-function LongText({ text, className }: { text: string; className: string }) {
+function LongText({ text, others, className }: { text: string; others: string[]; className: string }) {
   const [isOpen, setOpen] = useState(false);
   const isLong = text.length > MAX_INLINE_LENGTH;
   // A table can clip a shorter text too.
   const title = text.length > MAX_UNTITLED_LENGTH ? clip(text, MAX_INLINE_LENGTH) : undefined;
   const shown = (
     <span className={className} title={title}>
-      {isLong ? `${text.slice(0, MAX_INLINE_LENGTH / 2)}…` : text}
+      {excerpt(text, others)}
     </span>
   );
   if (!isLong) return shown;

@@ -1,5 +1,6 @@
 // The field for a value of an attribute, in forms and filters.
-import type { KeyboardEvent } from "react";
+import { type KeyboardEvent, useId } from "react";
+import { impliesUtc } from "../model/input.ts";
 import type { Attribute } from "../model/schema.ts";
 import type { Entry } from "../model/targets.ts";
 import { ReferenceField } from "./ReferenceField.tsx";
@@ -8,6 +9,9 @@ export interface FieldProps {
   attribute: Attribute;
   label: string;
   entry: Entry;
+  /** Shown instead of the type. */
+  placeholder?: string;
+  isRequired?: boolean;
   isInvalid: boolean;
   onChange: (entry: Entry) => void;
 }
@@ -25,21 +29,29 @@ const PLACEHOLDERS = new Map(
   }),
 );
 
-/** Uses a `textarea`, because an `input` joins pasted lines. */
 export function ValueField(props: FieldProps) {
-  const { attribute, label, entry, isInvalid, onChange } = props;
-  if (attribute.type === "ref") return <ReferenceField {...props} />;
+  return props.attribute.type === "ref" ? <ReferenceField {...props} /> : <TextField {...props} />;
+}
+
+/** Uses a `textarea`, because an `input` joins pasted lines. */
+function TextField({ attribute: { type }, label, entry, placeholder, isRequired, isInvalid, onChange }: FieldProps) {
+  const zone = useId();
+  const isUtc = impliesUtc(type, entry.text);
   return (
-    <textarea
-      className="value"
-      rows={1}
-      aria-label={label}
-      aria-invalid={isInvalid}
-      placeholder={PLACEHOLDERS.get(attribute.type ?? "") ?? attribute.type}
-      value={entry.text}
-      onChange={(event) => onChange({ text: event.target.value })}
-      onKeyDown={submitSingleLine}
-    />
+    <div className="text-field">
+      <textarea
+        rows={1}
+        aria-label={label}
+        aria-required={isRequired}
+        aria-invalid={isInvalid}
+        aria-describedby={isUtc ? zone : undefined}
+        placeholder={placeholder ?? PLACEHOLDERS.get(type ?? "") ?? type}
+        value={entry.text}
+        onChange={(event) => onChange({ text: event.target.value })}
+        onKeyDown={submitSingleLine}
+      />
+      {isUtc && <small id={zone}>UTC</small>}
+    </div>
   );
 }
 

@@ -18,6 +18,8 @@ export interface Change {
   after?: Value;
 }
 
+const MAX_COUNTERPARTS = 50;
+
 export const datomOf = ([e, a, v, , added]: DatomRow): Datom => ({ e: idOf(e), a: plain(a), v, added });
 
 /** The net effect of datoms that are in the order of their transactions. */
@@ -44,4 +46,11 @@ export function entitiesOf(changes: Change[], schema: Schema): Id[] {
     const values = schema.byIdent.get(a)?.type === "ref" ? [before, after] : [];
     return [e, ...values.flatMap((value) => (value === undefined ? [] : [idOf(value)]))];
   });
+}
+
+/** The values that replace a removed value, or that an added value replaces. Those of many values are other changes. */
+export function counterparts(change: Change, changes: Change[], side: "before" | "after"): Value[] {
+  const opposite = side === "before" ? "after" : "before";
+  const related = changes.filter((other) => other.e === change.e && other.a === change.a && opposite in other);
+  return related.slice(0, MAX_COUNTERPARTS).map((other) => other[opposite] ?? null);
 }

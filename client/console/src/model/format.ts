@@ -10,10 +10,10 @@ export function formatMicroseconds(us: number): string {
   return us < 1e6 ? `${(us / 1000).toFixed(us < 1e4 ? 1 : 0)} ms` : `${(us / 1e6).toFixed(1)} s`;
 }
 
-/** Shortens an RFC 3339 time without losing anything. */
-export const formatInstant = (instant: string): string => instant.replace("T", " ").replace(/(\.000)?Z$/, "");
+/** An RFC 3339 time in a form that is easier to read, and that a field accepts. */
+export const formatInstant = (instant: string): string => instant.replace("T", " ").replace(/(\.000)?Z$/, " UTC");
 
-export const formatSecond = (instant: string): string => formatInstant(instant).replace(/\.\d+$/, "");
+export const formatSecond = (instant: string): string => formatInstant(instant).replace(/\.\d+/, "");
 
 /** Server messages start in lower case and have no full stop. */
 export const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);

@@ -1,21 +1,27 @@
 // Converts between values and what a person types into a field of a known type.
 import { isSingleForm } from "./edn.ts";
+import { formatInstant } from "./format.ts";
 import { plain, toEdn, typeOf, type Value } from "./value.ts";
 
 export type Parsed = { edn: string; error?: undefined } | { error: string; edn?: undefined };
 
 const INTEGER = /^-?\d+$/;
 const DECIMAL = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
-const INSTANT = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,3})?)?)?(Z|[+-]\d\d:\d\d)?$/;
+const INSTANT = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,3})?)?)?(?:Z| UTC|([+-]\d\d:\d\d))?$/;
 const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const NAME = /^[^\s,;"\\()[\]{}]+$/;
 
 /** The text of a field from which `parseInput` returns this value again. */
 export function inputText(type: string | undefined, value: Value): string {
   if (type === undefined || type === "tuple" || type === "keyword") return toEdn(value);
+  if (type === "instant") return formatInstant(plain(value)).replace(" UTC", "");
   const isFloating = typeOf(value) === "double" || typeOf(value) === "float";
   return isFloating ? toEdn(value) : plain(value);
 }
+
+/** Whether typed text is read as a time in UTC, and does not name that zone itself. */
+export const impliesUtc = (type: string | undefined, typed: string): boolean =>
+  type === "instant" && !/(Z|UTC|[+-]\d\d:\d\d)\s*$/.test(typed);
 
 /** The EDN of a typed text. Without a type, anything that is not valid EDN is a string. */
 export function parseInput(type: string | undefined, typed: string): Parsed {

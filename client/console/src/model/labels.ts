@@ -1,6 +1,7 @@
 // Readable names for entities, so that a reference shows more than a number.
 import type { Reader } from "../api/reader.ts";
 import type { Attribute, Schema } from "./schema.ts";
+import { isSecret } from "./secrets.ts";
 import { field, type Id, idValue, isNumeric, plain, tOf, type Value } from "./value.ts";
 
 export type Labels = ReadonlyMap<Id, string>;
@@ -24,7 +25,7 @@ export async function loadLabels(reader: Reader, schema: Schema, wanted: Iterabl
 export function labelAttributes({ attributes }: Pick<Schema, "attributes">): Attribute[] {
   const single = attributes.filter(({ isMany, type }) => !isMany && type !== "ref" && type !== "tuple");
   const names = NAMES.flatMap((pattern) => single.filter(({ name }) => pattern.test(name)));
-  const keys = single.filter(({ isUnique, type }) => isUnique && type !== "bytes");
+  const keys = single.filter((attribute) => attribute.isUnique && attribute.type !== "bytes" && !isSecret(attribute));
   return [...new Set([...names, ...keys])].slice(0, MAX_CANDIDATES);
 }
 

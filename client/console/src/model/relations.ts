@@ -14,6 +14,18 @@ const SAMPLES = `[:find ?a ?found :in $ [?a ...] :where
     [(q [:find [?found ...] :in $ ?target :where [?target ?found]] $ ?target) [?found ...]]
     [?target :db/ident ?found])]`;
 
+/** Like `loadRelations`, but a checked reference has the namespace that it declares. */
+export async function loadTargets(reader: Reader, schema: Schema, of: Attribute[]): Promise<Relation[]> {
+  const references = of.filter(({ type }) => type === "ref");
+  const declared = references.flatMap((attribute) =>
+    attribute.target === undefined || attribute.target === "db/id"
+      ? []
+      : { attribute, target: namespaceOf(attribute.target) },
+  );
+  const others = references.filter((reference) => !declared.some(({ attribute }) => attribute === reference));
+  return [...declared, ...(others.length > 0 ? await loadRelations(reader, schema, others) : [])];
+}
+
 export async function loadRelations(reader: Reader, schema: Schema, of = schema.attributes): Promise<Relation[]> {
   const references = of.filter(({ type }) => type === "ref");
   const rows = await reader.query<[Value, Value][]>(SAMPLES, [references.map(({ id }) => idValue(id))]);

@@ -15,11 +15,21 @@ export interface Attribute {
   isMany: boolean;
   isUnique: boolean;
   keepsHistory: boolean;
-  /** Whether it is a composite tuple. */
-  isDerived: boolean;
+  /** Whether it is a unique identity, which an imported primary key becomes. */
+  isIdentity: boolean;
+  /** The idents from which a composite tuple is computed. */
+  members?: string[];
   /** Such as `indexed` or `component`. */
   traits: string[];
   doc: string;
+}
+
+/** What an entity spec requires. The attributes are given by their idents. */
+export interface Spec {
+  ident: string;
+  required: string[];
+  /** An entity with one of these is always checked. */
+  always: string[];
 }
 
 export interface Schema {
@@ -32,11 +42,16 @@ export interface Schema {
   byId: Map<Id, Attribute>;
   /** Sorted by name. */
   namespaces: Map<string, Attribute[]>;
+  specs: Spec[];
 }
 
 const QUERY = `[:find [(pull ?a [:db/id :db/ident :db/doc :db/index :db/fulltext :db/isComponent :db/noHistory :db/tupleAttrs
                                :db.ref/target {:db/valueType [:db/ident] :db/cardinality [:db/ident] :db/unique [:db/ident]}]) ...]
                 :where [_ :db.install/attribute ?a]]`;
+/** A spec can list the former name of an attribute. */
+const SPECS = `[:find ?spec ?ident ?list ?attribute :where
+  [(ground [:db.entity/attrs :db.entity/always]) [?list ...]] [?spec ?list ?name]
+  [(entid $ ?name) ?a] [?a :db/ident ?attribute] [(get-else $ ?spec :db/ident "") ?ident]]`;
 const TRAITS = {
   "db/index": "indexed",
   "db/fulltext": "full text",
@@ -47,7 +62,8 @@ const TRAITS = {
 const NO_NAMESPACE = "(no namespace)";
 
 export async function loadSchema(reader: Reader): Promise<Schema> {
-  const all = (await reader.query<Value[]>(QUERY)).map(attributeOf).sort((x, y) => Number(x.id) - Number(y.id));
+  const [entities, specs] = await Promise.all([reader.query<Value[]>(QUERY), loadSpecs(reader)]);
+  const all = entities.map(attributeOf).sort((x, y) => Number(x.id) - Number(y.id));
   const attributes = all.filter((attribute) => !isBuiltIn(attribute));
   const namespaces = [...Map.groupBy(attributes, ({ namespace }) => namespace)];
   return {
@@ -56,8 +72,20 @@ export async function loadSchema(reader: Reader): Promise<Schema> {
     byIdent: new Map(all.map((attribute) => [attribute.ident, attribute])),
     byId: new Map(all.map((attribute) => [attribute.id, attribute])),
     namespaces: new Map(namespaces.sort(([x], [y]) => x.localeCompare(y))),
+    specs,
   };
 }
+
+async function loadSpecs(reader: Reader): Promise<Spec[]> {
+  const rows = (await reader.query<Value[][]>(SPECS)).map((row) => row.map(plain));
+  return [...Map.groupBy(rows, ([spec]) => spec).values()].map((rows) => {
+    const listed = (name: string) => rows.flatMap(([, , list, attribute = ""]) => (list === name ? attribute : []));
+    return { ident: rows[0]?.[1] ?? "", required: listed("db.entity/attrs"), always: listed("db.entity/always") };
+  });
+}
+
+/** Whether a value can be set directly. The database computes or protects the others. */
+export const isEditable = (attribute: Attribute): boolean => !attribute.members && !isBuiltIn(attribute);
 
 export const isBuiltIn = ({ namespace }: Attribute): boolean => /^(db|annals)(\.|$)/.test(namespace);
 
@@ -69,7 +97,7 @@ function attributeOf(entity: Value): Attribute {
     const value = field(field(entity, name), "db/ident");
     return value === null ? undefined : plain(value).split("/")[1];
   };
-  const unique = option("db/unique");
+  const [unique, members] = [option("db/unique"), field(entity, "db/tupleAttrs")];
   const traits = Object.entries(TRAITS).flatMap(([name, trait]) => (field(entity, name) ? [trait] : []));
   return {
     id: idOf(entity),
@@ -81,7 +109,8 @@ function attributeOf(entity: Value): Attribute {
     isMany: option("db/cardinality") === "many",
     isUnique: unique !== undefined,
     keepsHistory: !field(entity, "db/noHistory"),
-    isDerived: field(entity, "db/tupleAttrs") !== null,
+    isIdentity: unique === "identity",
+    members: Array.isArray(members) ? members.map(plain) : undefined,
     traits: unique ? [`unique ${unique}`, ...traits] : traits,
     doc: plain(field(entity, "db/doc") ?? ""),
   };

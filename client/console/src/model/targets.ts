@@ -4,9 +4,10 @@ import type { Reader } from "../api/reader.ts";
 import type { Page } from "../api/types.ts";
 import { parseInput } from "./input.ts";
 import { firstNameOf, labelAttributes, loadLabels } from "./labels.ts";
-import { loadRelations } from "./relations.ts";
-import { type Attribute, namespaceOf, type Schema } from "./schema.ts";
+import { loadTargets } from "./relations.ts";
+import type { Attribute, Schema } from "./schema.ts";
 import { searchClause } from "./search.ts";
+import { isOpaque, isSecret } from "./secrets.ts";
 import { field, type Id, idOf, idValue, isNumeric, plain, toEdn, type Value } from "./value.ts";
 
 export interface Target {
@@ -54,6 +55,7 @@ export async function findTargets(reader: Reader, schema: Schema, attribute: Att
   const details = namespaces
     .flatMap((namespace) => schema.namespaces.get(namespace) ?? [])
     .filter(({ isMany, type }) => !isMany && (type === "string" || type === "long"))
+    .filter((attribute) => !isSecret(attribute))
     .slice(0, MAX_DETAILS);
   const named = (await findMatches(reader, schema, namespaces, typed.trim())).map(({ id }) => id);
   const ids = named.length > 0 ? named : await findByWords(reader, details, typed);
@@ -63,16 +65,16 @@ export async function findTargets(reader: Reader, schema: Schema, attribute: Att
   ]);
   return ids.map((id, at): Target => {
     const label = labels.get(id) ?? id;
-    const values = details.map(({ ident }) => plain(field(entities[at], ident) ?? "").slice(0, MAX_DETAIL_LENGTH));
-    return { id, label, detail: values.filter((value) => value && !label.includes(value)).join(" · ") };
+    const values = details.map(({ ident }) => plain(field(entities[at], ident) ?? ""));
+    const shown = values.filter((value) => !isOpaque(value)).map((value) => value.slice(0, MAX_DETAIL_LENGTH));
+    return { id, label, detail: shown.filter((value) => value && !label.includes(value)).join(" · ") };
   });
 }
 
 /** The namespace that a checked reference declares, or those that some of its values have, or else a guess. */
 async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attribute): Promise<string[]> {
-  if (attribute.target !== undefined && attribute.target !== "db/id") return [namespaceOf(attribute.target)];
-  const sampled = await loadRelations(reader, schema, [attribute]);
-  if (sampled.length > 0) return sampled.map(({ target }) => target);
+  const known = await loadTargets(reader, schema, [attribute]);
+  if (known.length > 0) return known.map(({ target }) => target);
   return schema.namespaces.has(attribute.name) ? [attribute.name] : [attribute.name, ...schema.namespaces.keys()];
 }
 

@@ -14,9 +14,12 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 
+use super::changes::FactChange;
+use super::ids::{self, NewIds};
+use super::levels::LevelPolicy;
 use super::log::LogAppender;
 use super::writer::{NodeLimits, Writer};
-use super::{SegmentSink, client_ids, kept_in_avet, words};
+use super::{SegmentSink, kept_in_avet, words};
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::datom::Datom;
@@ -60,7 +63,7 @@ pub struct Loader<'s> {
     last: TxBody,
     lineage: Lineage,
     log: LogAppender,
-    ids: Vec<(T, u128)>,
+    ids: Vec<FactChange>,
     datoms: u64,
     sorter: Sorter<'s>,
 }
@@ -148,7 +151,7 @@ impl<'s> Loader<'s> {
             if self.provisional.transaction_by_client_id(id)?.is_some() {
                 return Err(declined("an earlier run has begun with transactions"));
             }
-            self.ids.push((body.t, id));
+            self.ids.push(ids::row(body.t, id));
         }
         self.follow_schema(&body)?;
         self.lineage = self.output.write(|writer| self.log.push(writer, &body, self.lineage))?;
@@ -207,7 +210,7 @@ impl<'s> Loader<'s> {
     /// `UNSUPPORTED` if two transactions collide; errors from the scratch storage and the port.
     pub fn finish(mut self, progress: &(dyn Fn(u64, u64) + Sync)) -> Result<Base> {
         let (output, base, schema) = (self.output, self.output.base, &*self.schema);
-        let (mut levels, mut level) = (base.root.levels.clone(), LevelRef::default());
+        let (mut levels, mut level) = (base.root.datom_levels().to_vec(), LevelRef::default());
         if let [only] = &base.levels[..]
             && let old = only.current(Index::Eavt)
             && old.len() <= self.datoms
@@ -226,6 +229,12 @@ impl<'s> Loader<'s> {
             levels.insert(0, level);
         }
         output.write(|writer| {
+            // The cluster version is unknown here, so only an index job starts levels of ids.
+            let (ids, newer_ids) =
+                NewIds::new(Some(base), self.ids, LevelPolicy::FORMAT, false).write(writer)?;
+            levels.extend(newer_ids);
+            let without_words = levels.len();
+            levels.extend(base.root.words().copied().map(LevelRef::of_words));
             let mut root = Root {
                 t: self.last.t,
                 lineage: self.lineage.0,
@@ -236,12 +245,12 @@ impl<'s> Loader<'s> {
                 schema: writer.seal_schema(schema, &base.avet)?.hash,
                 stats: writer.seal(Kind::Stats, &stats.encode())?.hash,
                 log: self.log.finish(writer, base)?,
-                ids: client_ids(writer, Some(base), self.ids)?,
+                ids,
                 levels,
                 ..*base.root
             };
             let loaded = Db::open(Base::open(writer.seal_root(&root)?.hash, base.port().clone())?);
-            root.levels.truncate(root.datom_levels().len());
+            root.levels.truncate(without_words);
             root.levels.extend(words::extended(writer, &loaded, base.t())?.map(LevelRef::of_words));
             Base::open(writer.seal_root(&root)?.hash, base.port().clone())
         })

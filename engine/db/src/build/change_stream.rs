@@ -1,6 +1,7 @@
 //! Merges the changes from novelty and from the levels being compacted into the sort order of a tree.
 
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 use std::ops::Range as Rows;
 use std::sync::Arc;
 
@@ -9,8 +10,13 @@ use super::pace::Pace;
 use crate::Result;
 use crate::datoms::order::Index;
 use crate::datoms::range::Range;
+use crate::novelty::prefix::datom_prefix;
+use crate::segment::leaf_writer::weight;
 use crate::segment::sep::Sep;
 use crate::segment::{Leaf, Leaves, Tree};
+
+/// The weight of the changes that are read ahead to find their leaves: as much as 32 leaves.
+const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// The sorted changes to one tree. For a current tree each fact appears once, taken from the newest source.
 pub(super) struct ChangeStream<'a> {
@@ -20,10 +26,13 @@ pub(super) struct ChangeStream<'a> {
     sources: Vec<ChangeSource<'a>>,
     /// the source with the smallest next change
     least: Option<usize>,
+    /// the changes that precede those of the sources
+    buffered: VecDeque<FactChange>,
+    buffered_bytes: usize,
 }
 
 /// The sorted changes from one source.
-type Origin<'a> = Box<dyn Iterator<Item = Result<FactChange>> + 'a>;
+pub(super) type Origin<'a> = Box<dyn Iterator<Item = Result<FactChange>> + 'a>;
 
 struct ChangeSource<'a> {
     head: Option<FactChange>,
@@ -43,7 +52,14 @@ impl<'a> ChangeStream<'a> {
     pub(super) fn new(index: Index, history: bool, origins: Vec<Origin<'a>>) -> Result<ChangeStream<'a>> {
         let source = |mut rest: Origin<'a>| Ok(ChangeSource { head: rest.next().transpose()?, rest });
         let sources = origins.into_iter().map(source).collect::<Result<_>>()?;
-        let mut stream = ChangeStream { index, history, sources, least: None };
+        let mut stream = ChangeStream {
+            index,
+            history,
+            sources,
+            least: None,
+            buffered: VecDeque::new(),
+            buffered_bytes: 0,
+        };
         stream.least = stream.find_least();
         Ok(stream)
     }
@@ -60,16 +76,48 @@ impl<'a> ChangeStream<'a> {
 
     /// The next change.
     pub(super) fn peek(&self) -> Option<&FactChange> {
-        self.sources[self.least?].head.as_ref()
+        self.buffered.front().or_else(|| self.unbuffered())
     }
 
     /// True if the next change sorts before the separator `next`. Without a separator, every change does.
     pub(super) fn is_before(&self, next: Option<&Sep>) -> bool {
-        self.peek().is_some_and(|change| next.is_none_or(|next| !next.admits(self.index, &change.fact())))
+        self.precedes(self.peek(), next)
+    }
+
+    /// As [`ChangeStream::is_before`], for the first change that is not buffered.
+    pub(super) fn has_unbuffered_before(&self, next: Option<&Sep>) -> bool {
+        self.precedes(self.unbuffered(), next)
+    }
+
+    /// Buffers the changes before `next`. Returns false if they do not fit.
+    pub(super) fn buffer_until(&mut self, next: &Sep) -> Result<bool> {
+        while self.has_unbuffered_before(Some(next)) {
+            if self.buffered_bytes >= MAX_BUFFERED_BYTES {
+                return Ok(false);
+            }
+            let Some(change) = self.take_least()? else { break };
+            self.buffered_bytes += weight(&change.v.as_ref());
+            self.buffered.push_back(change);
+        }
+        Ok(true)
     }
 
     /// Takes the next change.
     pub(super) fn next(&mut self) -> Result<Option<FactChange>> {
+        let Some(change) = self.buffered.pop_front() else { return self.take_least() };
+        self.buffered_bytes -= weight(&change.v.as_ref());
+        Ok(Some(change))
+    }
+
+    fn unbuffered(&self) -> Option<&FactChange> {
+        self.sources[self.least?].head.as_ref()
+    }
+
+    fn precedes(&self, change: Option<&FactChange>, next: Option<&Sep>) -> bool {
+        change.is_some_and(|change| next.is_none_or(|next| !next.admits(self.index, &change.fact())))
+    }
+
+    fn take_least(&mut self) -> Result<Option<FactChange>> {
         let Some(least) = self.least else { return Ok(None) };
         let change = self.sources[least].advance()?;
         // Novelty on its own contains each fact once.
@@ -102,13 +150,10 @@ impl<'a> ChangeStream<'a> {
 /// Sorts changes, one per fact, into the order of a current tree. Each attribute's changes arrive sorted by entity, and
 /// keep that order among equal values.
 pub(super) fn reordered<'a>(index: Index, mut changes: Vec<&'a FactChange>, pace: &Pace) -> Origin<'a> {
-    if index != Index::Eavt {
-        pace.sort(&mut changes, |x, y| x.a.cmp(&y.a));
-    }
-    if index == Index::Avet {
-        for attribute in changes.chunk_by_mut(|x, y| x.a == y.a) {
-            pace.sort(attribute, |x, y| x.v.as_ref().cmp_index(&y.v.as_ref()));
-        }
+    match index {
+        Index::Eavt => {}
+        Index::Aevt => pace.sort(&mut changes, |x, y| x.a.cmp(&y.a)),
+        Index::Avet => sort(index, &mut changes, pace, |x, y| x.v.as_ref().cmp_index(&y.v.as_ref())),
     }
     debug_assert!(changes.is_sorted_by(|x, y| index.cmp_eav(&x.fact(), &y.fact()).is_lt()));
     Box::new(changes.into_iter().cloned().map(Ok))
@@ -116,13 +161,27 @@ pub(super) fn reordered<'a>(index: Index, mut changes: Vec<&'a FactChange>, pace
 
 /// Sorts changes into the order of a tree.
 pub(super) fn sorted<'a>(index: Index, mut changes: Vec<&'a FactChange>, pace: &Pace) -> Origin<'a> {
-    pace.sort(&mut changes, |x, y| x.cmp(y, index));
+    sort(index, &mut changes, pace, |x, y| x.cmp(y, index));
     Box::new(changes.into_iter().cloned().map(Ok))
+}
+
+/// A stable sort by the first two components of `index`, and then by `rest`. A copy of those components decides most
+/// comparisons without a cache miss.
+fn sort(
+    index: Index,
+    changes: &mut [&FactChange],
+    pace: &Pace,
+    rest: impl Fn(&FactChange, &FactChange) -> Ordering,
+) {
+    let key = |change: &FactChange| datom_prefix(index, change.e, change.a.0, || change.v.as_ref());
+    let mut keyed = Vec::from_iter(pace.each(changes.iter()).map(|change| (key(change), *change)));
+    pace.sort(&mut keyed, |(x_key, x), (y_key, y)| x_key.cmp(y_key).then_with(|| rest(x, y)));
+    changes.iter_mut().zip(keyed).for_each(|(place, (_, change))| *place = change);
 }
 
 /// The rows of a tree, as changes to an older tree.
 pub(super) fn rows_of<'a>(tree: &Tree) -> Origin<'a> {
-    Box::new(TreeRows { leaves: tree.leaves(&Range::all(tree.index())), leaf: None })
+    Box::new(TreeRows { leaves: tree.leaves(&Range::all(tree.index())).complete(), leaf: None })
 }
 
 /// The intervals of a history tree that began at or before `bound`, as deletions from the current trees of older

@@ -2,7 +2,11 @@
 
 use std::cmp::Ordering;
 
-use super::pace::Pace;
+use rustc_hash::FxHashMap;
+
+use super::fetches::EarlyFetches;
+use super::lookups::asserted_at;
+use super::writer::Writer;
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::datom::DatomRef;
@@ -66,6 +70,8 @@ pub(crate) struct TreeChanges {
     pub(crate) forgotten: Vec<FactChange>,
     /// the end of the last interval whose history is not kept
     pub(crate) exact_from: T,
+    /// the number of `current` that replace or end an excised row, per attribute
+    pub(crate) excised: FxHashMap<AttrId, u64>,
 }
 
 /// An event and its t, after a copy of its entity, which decides most comparisons without a cache miss.
@@ -73,14 +79,23 @@ type KeyedEvent<'a> = (u64, &'a Event, T);
 
 /// Whether an entity was created after `old`, which then has no facts about it. This cannot be inferred from explicit
 /// ids, or from the ids of schema elements and transactions.
-fn is_new(e: EntityId, old: &Db) -> bool {
+fn is_new(e: EntityId, old: &Base) -> bool {
     let is_counted = !matches!(e.partition(), Partition::EXPLICIT | Partition::DB | Partition::TX);
-    is_counted && e.counter() >= old.next_counter()
+    is_counted && e.counter() >= old.root.next_counter
 }
 
 impl TreeChanges {
-    /// Computes the net effect of the transactions between the root `base` and `db`.
-    pub(crate) fn of(db: &Db, base: Option<&Base>, pace: &Pace) -> Result<TreeChanges> {
+    /// Computes the net effect of the novelty of `db`.
+    ///
+    /// A writer asserts only facts that do not hold, so one whose first event is an assertion is not in the trees. The
+    /// exceptions are excised facts, and novelty that `is_replayed` from a log, which may have lost retractions.
+    pub(super) fn of(
+        db: &Db,
+        is_replayed: bool,
+        writer: &mut Writer<'_>,
+        early: &mut EarlyFetches,
+    ) -> Result<TreeChanges> {
+        let pace = writer.pace.clone();
         let mut events: Vec<KeyedEvent<'_>> = Vec::with_capacity(db.novelty_datoms() as usize);
         events.extend(pace.each(db.novel_events()).map(|(event, t)| (event.e, event, t)));
         // Oldest first within a fact, a retraction before an assertion of the same transaction.
@@ -88,18 +103,21 @@ impl TreeChanges {
             let within = || x.cmp_eav(y, Index::Eavt).then(x_t.cmp(y_t)).then(x.added().cmp(&y.added()));
             x_e.cmp(y_e).then_with(within)
         });
-        let mut changes = TreeChanges { current: Vec::with_capacity(events.len()), ..TreeChanges::default() };
-        let old = base.map(|base| Db::open(base.clone()));
-        for fact in events.chunk_by(|(_, x, _), (_, y, _)| x.same_fact(y)) {
-            pace.step();
-            let (_, first, _) = fact[0];
-            let before = match &old {
-                Some(old) if !is_new(EntityId(first.e), old) => {
-                    old.indexed_as_written(EntityId(first.e), AttrId(first.a()), &first.v())?.map(|t| t.0)
-                }
-                _ => None,
+        let facts = || pace.each(events.chunk_by(|(_, x, _), (_, y, _)| x.same_fact(y)));
+        let (mut sought, mut found) = (Vec::<&Event>::new(), Vec::new());
+        if let Some(base) = db.base() {
+            let may_be_indexed = |first: &&Event| {
+                let is_named = || db.excisions().iter().any(|excision| excision.names(&first.datom(0)));
+                !is_new(EntityId(first.e), base) && (!first.added() || is_replayed || is_named())
             };
-            changes.settle(db, before, fact);
+            sought.extend(facts().map(|fact| fact[0].1).filter(may_be_indexed));
+            found = asserted_at(base, &sought, writer, early)?;
+        }
+        let mut found = sought.into_iter().zip(found).peekable();
+        let mut changes = TreeChanges { current: Vec::with_capacity(events.len()), ..TreeChanges::default() };
+        for fact in facts() {
+            let before = found.next_if(|(first, _)| std::ptr::eq(*first, fact[0].1));
+            changes.settle(db, before.and_then(|(_, t)| t), fact);
         }
         Ok(changes)
     }
@@ -129,6 +147,9 @@ impl TreeChanges {
             }
         }
         if live != before {
+            if before.is_some_and(is_excised) {
+                *self.excised.entry(a).or_default() += 1;
+            }
             self.current.push(FactChange { e, a, v: first.value(), live, ended: 0, known: before.is_some() });
         }
     }

@@ -5,13 +5,16 @@
 use std::cmp::Ordering;
 use std::{fmt, iter};
 
+use super::change_stream::{ChangeStream, Origin, rows_of};
+use super::ids;
+use super::pace::Pace;
 use crate::Result;
 use crate::database::Db;
+use crate::database::filtered_scan::to_the_end;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Range};
-use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 use crate::segment::Base;
 
@@ -66,7 +69,7 @@ impl Contents {
         if let Some(words) =
             db.base().and_then(Base::words).filter(|_| self == Contents::Current(Index::Aevt))
         {
-            words.0.leaves(&Range::all(Index::Avet)).try_for_each(|leaf| leaf.map(drop))?;
+            words.0.leaves(&Range::all(Index::Avet)).complete().try_for_each(|leaf| leaf.map(drop))?;
         }
         let db = self.view(db);
         let (mut hasher, mut datoms, mut encoded) = (blake3::Hasher::new(), 0, Vec::new());
@@ -135,7 +138,8 @@ impl fmt::Display for Contents {
 }
 
 fn scanned(db: &Db, index: Index) -> Datoms<'_> {
-    let (mut scan, mut batch, mut rows) = (db.scan(&Range::all(index), Columns::ALL), Batch::new(None), 0..0);
+    let mut scan = to_the_end(db.scan(&Range::all(index), Columns::ALL));
+    let (mut batch, mut rows) = (Batch::new(None), 0..0);
     Box::new(iter::from_fn(move || {
         loop {
             if let Some(i) = rows.next() {
@@ -151,29 +155,14 @@ fn scanned(db: &Db, index: Index) -> Datoms<'_> {
     }))
 }
 
-/// The rows of the tree of client ids, merged with the ids in novelty. A scan would read the log instead of this tree.
+/// The rows of the trees of client ids, merged with the ids in novelty. A scan would read the log instead of these trees.
 fn client_ids(db: &Db) -> Result<Datoms<'_>> {
-    let mut novel = Vec::new();
-    for t in (db.base_t().0 + 1..=db.basis().0).map(T) {
-        let Some(id) = db.transaction(t)?.and_then(|row| row.client_id) else { continue };
-        novel.push(Datom {
-            e: EntityId::of_tx(t),
-            a: attr::TX_ID,
-            v: Value::Uuid(id.into()),
-            t,
-            added: true,
-        });
-    }
+    let mut novel = ids::novel(db, &Pace::default())?;
     novel.sort_unstable_by(|x, y| x.v.cmp_index(&y.v));
-    let trees = db.base().map(Base::ids).into_iter();
-    let leaves = trees.flat_map(|tree| (0..tree.entries().len()).map(|at| tree.leaf(at)));
-    let indexed = leaves.flat_map(|leaf| match leaf {
-        Ok(leaf) => (0..leaf.len()).map(|i| Ok(Datom { a: attr::TX_ID, ..leaf.row(i).to_datom() })).collect(),
-        Err(error) => vec![Err(error)],
-    });
-    let (mut indexed, mut novel) = (indexed.peekable(), novel.into_iter().peekable());
-    Ok(Box::new(iter::from_fn(move || match (indexed.peek(), novel.peek()) {
-        (Some(Ok(x)), Some(y)) if y.v.cmp_index(&x.v).is_lt() => novel.next().map(Ok),
-        _ => indexed.next().or_else(|| novel.next().map(Ok)),
-    })))
+    let mut origins: Vec<Origin<'_>> = vec![Box::new(novel.into_iter().map(Ok))];
+    origins.extend(db.base().into_iter().flat_map(Base::ids).map(rows_of));
+    // As a history tree, so that a row which is in two levels shows twice.
+    let mut rows = ChangeStream::new(Index::Avet, true, origins)?;
+    let rows = iter::from_fn(move || rows.next().transpose());
+    Ok(Box::new(rows.map(|row| row.map(|row| Datom { a: attr::TX_ID, ..row.fact().to_datom() }))))
 }

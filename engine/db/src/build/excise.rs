@@ -3,21 +3,26 @@
 //! The log is the reference, because it contains every fact ever asserted, including those that the trees have dropped.
 //! For each excised fact, the job marks the leaves that may contain it and the separators derived from its value.
 //! Marked leaves are rewritten without the fact, and marked separators are recomputed from the remaining rows, so that
-//! none of its bytes remain. O(log size), regardless of how much is excised.
+//! none of its bytes remain. Each level loses its own rows, so an excision forces no merge. Reads are linear in the size
+//! of the log, and writes in the excised data.
 
 use std::sync::Arc;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::changes::TreeChanges;
+use super::fetches::EarlyFetches;
+use super::writer::Writer;
 use crate::Result;
+use crate::database::filtered_scan::to_the_end;
 use crate::database::{Db, rest_of};
 use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
-use crate::excision::Excision;
-use crate::segment::{Base, Stats, Tree};
+use crate::excision::{Excision, Suspects};
+use crate::segment::attempt::overlapped;
+use crate::segment::{Base, Level, ReadAhead, Stats, Tree};
 use crate::transaction::TxBody;
 
 /// The data that an index job excises.
@@ -25,8 +30,11 @@ pub(super) struct ExcisedRows<'a> {
     excisions: &'a [Arc<Excision>],
     /// the database value with the excised data still visible
     whole: Db,
-    /// per index, for the current tree and the history tree
-    marks: [[AffectedNodes; 2]; 3],
+    suspects: Suspects,
+    /// per level and index, for the current tree and the history tree
+    marks: Vec<[[AffectedNodes; 2]; 3]>,
+    /// the number of excised facts that are live in the old root, per attribute
+    live: FxHashMap<AttrId, i64>,
     /// which log leaves contain excised data
     log: Vec<bool>,
     /// attributes whose minimum or maximum in the statistics is excised
@@ -34,7 +42,6 @@ pub(super) struct ExcisedRows<'a> {
 }
 
 /// The nodes of one tree that contain excised data.
-#[derive(Default)]
 pub(super) struct AffectedNodes {
     leaves: Vec<bool>,
     /// the separator before each leaf
@@ -65,6 +72,11 @@ impl AffectedNodes {
         is_marked(&self.leaves, at) || is_marked(&self.borders, at) || is_marked(&self.borders, at + 1)
     }
 
+    /// The leaves that must be rewritten.
+    pub(super) fn touched(&self) -> impl Iterator<Item = usize> {
+        (0..self.leaves.len()).filter(|at| self.touches(*at))
+    }
+
     /// Whether the separator before leaf `at` must be replaced.
     pub(super) fn cuts(&self, at: usize) -> bool {
         self.borders.get(at).copied().unwrap_or(false)
@@ -72,50 +84,88 @@ impl AffectedNodes {
 }
 
 impl<'a> ExcisedRows<'a> {
-    /// Finds the data that `db` has excised but `base`, the previous root, still contains. `None` if nothing is
-    /// excised.
-    pub(super) fn of(db: &'a Db, base: Option<&Base>) -> Result<Option<ExcisedRows<'a>>> {
+    /// Finds the data that `db` has excised but its root still contains. `None` if nothing is excised.
+    pub(super) fn of(
+        db: &'a Db,
+        writer: &mut Writer<'_>,
+        early: &mut EarlyFetches,
+    ) -> Result<Option<ExcisedRows<'a>>> {
         if !db.has_excised() {
             return Ok(None);
         }
-        let marks = |index: Index| match base.map(Base::base_level) {
-            Some(level) => [AffectedNodes::of(level.current(index)), AffectedNodes::of(level.history(index))],
-            None => Default::default(),
+        let marks = |level: &Level| {
+            Index::ALL.map(|index| [level.current(index), level.history(index)].map(AffectedNodes::of))
         };
         let mut removal = ExcisedRows {
             excisions: db.excisions(),
             whole: db.with_excised(),
-            marks: Index::ALL.map(marks),
+            suspects: Suspects::of(db.excisions()),
+            marks: db.base().map_or_else(Vec::new, |base| base.levels.iter().map(marks).collect()),
+            live: FxHashMap::default(),
             log: Vec::new(),
             unbounded: FxHashSet::default(),
         };
-        if let Some(base) = base {
-            removal.find(base)?;
+        if let Some(base) = db.base() {
+            removal.find(base, writer)?;
+            removal.live = removal.count_live(base, writer, early)?;
         }
         Ok(Some(removal))
     }
 
-    fn find(&mut self, base: &Base) -> Result<()> {
-        let excisions = self.excisions;
-        for at in 0..base.log.entries().len() {
-            let (leaf, mut loses) = (base.log.leaf(at)?, false);
-            for row in 0..leaf.len() {
-                let body = leaf.body(row)?;
-                let asserted = body.datoms.iter().filter(|datom| datom.added).map(Datom::as_ref);
-                asserted.filter(|fact| takes(excisions, fact)).for_each(|fact| self.mark(base, &fact));
-                loses |= rest_of(self.excisions, &self.whole, &body)?.is_some();
+    fn find(&mut self, base: &Base, writer: &mut Writer<'_>) -> Result<()> {
+        let (excisions, leaves, mut ahead) =
+            (self.excisions, base.log.entries().len(), ReadAhead::complete());
+        for at in 0..leaves {
+            base.log.read_ahead(&mut ahead, at..leaves, Some);
+            let (leaf, mut bodies) = (base.log.leaf(at)?, Vec::new());
+            for row in writer.pace.each(0..leaf.len()) {
+                if self.suspects.may_be_in(leaf.body_bytes(row))? {
+                    bodies.push(leaf.body(row)?);
+                }
             }
-            self.log.push(loses);
+            let datoms = writer.pace.each(bodies.iter().flat_map(|body| &body.datoms));
+            let asserted = datoms.filter(|datom| datom.added).map(Datom::as_ref);
+            asserted.filter(|fact| takes(excisions, fact)).for_each(|fact| self.mark(base, &fact));
+            let first_rest = overlapped(&bodies, |body| self.rest(body)).find_map(Result::transpose);
+            self.log.push(first_rest.transpose()?.is_some());
+            writer.note_read()?;
         }
         Ok(())
     }
 
+    /// Counts the excised rows of the current trees, less those that a newer level has ended.
+    fn count_live(
+        &self,
+        base: &Base,
+        writer: &mut Writer<'_>,
+        early: &mut EarlyFetches,
+    ) -> Result<FxHashMap<AttrId, i64>> {
+        // Each leaf has the last t at which a row that counts was added.
+        let (mut leaves, mut bounds) = (Vec::new(), Vec::new());
+        for (at, level) in base.levels.iter().enumerate() {
+            let older = base.root.added_max(at + 1, Index::Aevt);
+            let trees = [(level.current(Index::Aevt), u64::MAX), (level.history(Index::Aevt), older)];
+            for ((tree, bound), marks) in trees.into_iter().zip(&self.marks[at][Index::Aevt as usize]) {
+                leaves.extend(marks.touched().filter(|_| bound > 0).map(|at| (tree, at)));
+                bounds.resize(leaves.len(), bound);
+            }
+        }
+        let mut live = FxHashMap::<AttrId, i64>::default();
+        early.read(writer, &leaves, |step, leaf| {
+            let rows = (0..leaf.len()).map(|row| leaf.row(row));
+            for row in rows.filter(|row| row.t.0 <= bounds[step] && self.takes(row)) {
+                *live.entry(row.a).or_default() += if leaf.is_history() { -1 } else { 1 };
+            }
+        })?;
+        Ok(live)
+    }
+
     fn mark(&mut self, base: &Base, fact: &DatomRef<'_>) {
-        let level = base.base_level();
-        for index in Index::ALL {
-            let [current, history] = &mut self.marks[index as usize];
-            current.mark(level.current(index), fact);
-            history.mark(level.history(index), fact);
+        for (level, marks) in base.levels.iter().zip(&mut self.marks) {
+            for (index, [current, history]) in Index::ALL.into_iter().zip(marks) {
+                current.mark(level.current(index), fact);
+                history.mark(level.history(index), fact);
+            }
         }
         if base.stats.is_bound(fact.a, &fact.v) {
             self.unbounded.insert(fact.a);
@@ -124,11 +174,11 @@ impl<'a> ExcisedRows<'a> {
 
     /// True if the fact with this assertion is excised.
     pub(super) fn takes(&self, assertion: &DatomRef<'_>) -> bool {
-        takes(self.excisions, assertion)
+        self.suspects.includes(assertion.e, assertion.a, assertion.v) && takes(self.excisions, assertion)
     }
 
-    pub(super) fn marks(&self, index: Index, history: bool) -> &AffectedNodes {
-        &self.marks[index as usize][usize::from(history)]
+    pub(super) fn marks(&self, level: usize, index: Index, history: bool) -> &AffectedNodes {
+        &self.marks[level][index as usize][usize::from(history)]
     }
 
     /// The t of the last excision.
@@ -160,20 +210,25 @@ impl<'a> ExcisedRows<'a> {
         self.log.get(at).copied().unwrap_or(false)
     }
 
-    /// Subtracts the excised rows from the statistics, and recomputes excised bounds from `db`, the value being
-    /// indexed.
+    /// Subtracts the excised rows that `changes` do not account for from the statistics, and recomputes excised bounds
+    /// from `db`, the value being indexed.
     pub(super) fn settle_stats(
         &self,
+        writer: &mut Writer<'_>,
         db: &Db,
-        gone: &FxHashMap<AttrId, u64>,
+        changes: &TreeChanges,
         stats: &mut Stats,
     ) -> Result<()> {
-        gone.iter().for_each(|(a, rows)| stats.remove_some(*a, *rows));
+        for (a, live) in &self.live {
+            let changed = changes.excised.get(a).copied().unwrap_or(0);
+            stats.remove_some(*a, u64::try_from(*live).unwrap_or(0).saturating_sub(changed));
+        }
         for &a in &self.unbounded {
-            let (mut batch, mut scan) = (Batch::new(None), db.scan(&Range::attr(a), Columns::V));
+            let (mut batch, mut scan) = (Batch::new(None), to_the_end(db.scan(&Range::attr(a), Columns::V)));
             stats.forget_bounds(a);
             while scan.next(&mut batch)? {
                 (0..batch.rows).for_each(|row| stats.widen(a, &batch.v.get(row)));
+                writer.note_read()?;
             }
         }
         Ok(())

@@ -4,13 +4,15 @@ use std::borrow::Cow;
 
 use super::directory::{DirectoryChild, OldTree, directories};
 use super::excise::ExcisedRows;
-use super::writer::Writer;
+use super::fetches::Wanted;
+use super::writer::{NodeLimits, Writer};
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::id::T;
 use crate::datoms::lineage::Lineage;
+use crate::segment::attempt::overlapped;
 use crate::segment::log_leaf::LogRow;
-use crate::segment::{Base, Entry, Kind, LogLeaf, LogTree, TreeRef, log_tree};
+use crate::segment::{Base, Entry, Kind, LogLeaf, LogTree, ReadAhead, TreeRef, log_tree};
 use crate::transaction::TxBody;
 
 /// Maximum weight of the rows in a log leaf, in bytes.
@@ -81,10 +83,7 @@ pub(super) fn append(
     };
     let old = old.map(|(log, _)| log);
     let mut entries = kept(old);
-    let small_bytes = SMALL_LEAF_BYTES.max(writer.limits.weight / 4) as u64;
-    let small =
-        db.basis() > db.base_t() && entries.last().is_some_and(|last| last.entry.stored < small_bytes);
-    let last = match old.filter(|_| small) {
+    let last = match old.filter(|log| is_last_leaf_rewritten(log, db, writer.limits)) {
         Some(log) => Some(log.leaf(entries.len() - 1)?),
         None => None,
     };
@@ -96,7 +95,10 @@ pub(super) fn append(
         rows.extend(rest(leaf, removal)?);
     }
     if let (Some(log), Some(removal)) = (old, removal) {
-        for at in (0..entries.len()).filter(|at| removal.touches_log(*at)) {
+        let touched = Vec::from_iter((0..entries.len()).filter(|at| removal.touches_log(*at)));
+        let mut ahead = ReadAhead::complete();
+        for (step, &at) in touched.iter().enumerate() {
+            log.read_ahead(&mut ahead, step..touched.len(), |step| Some(touched[step]));
             let old = log.leaf(at)?;
             let entry = leaf(writer, old.first(), &rest(&old, Some(removal))?)?;
             entries[at] = DirectoryChild { entry, origin: None };
@@ -125,6 +127,19 @@ pub(super) fn append(
     directories(writer, entries, &inner)
 }
 
+/// Adds the first segments that [`append`] reads.
+pub(super) fn want(wanted: &mut Wanted, base: &Base, db: &Db, limits: NodeLimits) {
+    let (leaves, is_rewritten) = (base.log.entries(), is_last_leaf_rewritten(&base.log, db, limits));
+    // Otherwise, the changes go into a new leaf.
+    let position = leaves.len() - usize::from(is_rewritten);
+    wanted.add(leaves, base.root.log.as_ref(), [position]);
+}
+
+fn is_last_leaf_rewritten(log: &LogTree, db: &Db, limits: NodeLimits) -> bool {
+    let small_bytes = SMALL_LEAF_BYTES.max(limits.weight / 4) as u64;
+    db.basis() > db.base_t() && log.entries().last().is_some_and(|last| last.stored < small_bytes)
+}
+
 /// The leaves of the old log.
 fn kept(old: Option<&LogTree>) -> Vec<DirectoryChild> {
     let entries = old.map_or(&[][..], LogTree::entries).iter().cloned().enumerate();
@@ -133,12 +148,12 @@ fn kept(old: Option<&LogTree>) -> Vec<DirectoryChild> {
 
 /// The rows of a leaf, without their excised data.
 fn rest<'l>(leaf: &'l LogLeaf, removal: Option<&ExcisedRows<'_>>) -> Result<Vec<LogRow<'l>>> {
-    let rows = leaf.rows().enumerate();
-    rows.map(|(at, row)| match removal {
-        Some(_) => without_excised(row, &leaf.body(at)?, removal),
-        None => Ok(row),
-    })
-    .collect()
+    if removal.is_none() {
+        return Ok(leaf.rows().collect());
+    }
+    // Whether a retraction after a cutoff is excised takes a lookup.
+    let rest = |(at, row): &(usize, LogRow<'l>)| without_excised(row.clone(), &leaf.body(*at)?, removal);
+    overlapped(leaf.rows().enumerate(), rest).collect()
 }
 
 /// Keeps the digest of the original transaction, so that the hash chain is unchanged.

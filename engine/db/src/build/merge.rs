@@ -1,6 +1,8 @@
 //! Applies changes to a tree. Leaves without changes are reused.
 
 use std::cmp::Ordering;
+use std::ops::Range as Rows;
+use std::sync::Arc;
 
 use rustc_hash::FxHashSet;
 
@@ -12,8 +14,12 @@ use super::writer::{LeafGatherer, Writer};
 use crate::Result;
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::AttrId;
+use crate::datoms::range::{Key, Range};
 use crate::segment::leaf_writer::OwnedRow;
-use crate::segment::{Leaf, Tree, TreeRef};
+use crate::segment::{Leaf, ReadAhead, Tree, TreeRef};
+
+/// A merge determines this many of the leaves that it reads next.
+const PLANNED_LEAVES: usize = 64;
 
 /// A tree of the previous root, and the root's reference to it.
 pub(crate) type ExistingTree<'a> = (&'a Tree, Option<&'a TreeRef>);
@@ -44,6 +50,69 @@ impl DroppedRows<'_> {
     }
 }
 
+/// Reads the leaves of the old tree that a merge needs. Once one has missed the cache, it looks ahead in the changes to
+/// find the next ones.
+struct OldLeaves<'a> {
+    tree: &'a Tree,
+    dropped: &'a DroppedRows<'a>,
+    /// the leaves that may have the dropped attributes
+    leaving: Vec<Rows<usize>>,
+    /// the leaves that are read, since the first miss
+    planned: Vec<usize>,
+    /// the first leaf whose changes have not all been buffered
+    scouted: usize,
+    ahead: ReadAhead,
+}
+
+impl<'a> OldLeaves<'a> {
+    fn new(tree: &'a Tree, dropped: &'a DroppedRows<'a>) -> OldLeaves<'a> {
+        let range = |a: &AttrId| Range::prefix(tree.index(), Key { a: Some(*a), ..Key::default() });
+        let leaving = dropped.attributes.iter().map(|a| tree.leaf_range(&range(a))).collect();
+        OldLeaves { tree, dropped, leaving, planned: Vec::new(), scouted: 0, ahead: ReadAhead::complete() }
+    }
+
+    /// Whether leaf `at` is rewritten even without changes. One that was re-sorted when its root was opened exists only
+    /// in memory.
+    fn is_outdated(&self, at: usize) -> bool {
+        self.dropped.touches(at) || self.tree.is_remade(at)
+    }
+
+    /// Whether leaf `at` is read even without changes.
+    fn is_suspect(&self, at: usize) -> bool {
+        self.is_outdated(at) || self.leaving.iter().any(|leaves| leaves.contains(&at))
+    }
+
+    /// Reads leaf `at`. All `changes` to the leaves before it have been taken.
+    fn read(&mut self, at: usize, changes: &mut ChangeStream<'_>) -> Result<Arc<Leaf>> {
+        let first_miss = self.planned.is_empty().then(|| self.tree.start_fetch(at)).flatten();
+        if first_miss.is_some() || !self.planned.is_empty() {
+            let step = self.planned.partition_point(|planned| *planned < at);
+            self.plan(at, step + PLANNED_LEAVES, changes)?;
+            let planned = &self.planned;
+            self.tree.read_ahead(&mut self.ahead, step..planned.len(), |step| Some(planned[step]));
+        }
+        self.tree.leaf(at)
+    }
+
+    /// Extends the plan from leaf `at` to `steps` leaves, or as far as the changes can be buffered.
+    fn plan(&mut self, at: usize, steps: usize, changes: &mut ChangeStream<'_>) -> Result<()> {
+        let entries = self.tree.entries();
+        self.scouted = self.scouted.max(at);
+        while self.scouted < entries.len() && self.planned.len() < steps {
+            let (leaf, next) = (self.scouted, entries.get(self.scouted + 1).map(|next| &next.sep));
+            let is_read = leaf == at || self.is_suspect(leaf) || changes.has_unbuffered_before(next);
+            if is_read && self.planned.last() != Some(&leaf) {
+                self.planned.push(leaf);
+            }
+            if !next.map_or(Ok(true), |next| changes.buffer_until(next))? {
+                break;
+            }
+            self.scouted += 1;
+        }
+        Ok(())
+    }
+}
+
 /// Applies `changes` to the tree `old`, and removes the `dropped` rows.
 pub(crate) fn merge(
     writer: &mut Writer<'_>,
@@ -51,44 +120,53 @@ pub(crate) fn merge(
     mut changes: ChangeStream<'_>,
     dropped: &DroppedRows<'_>,
 ) -> Result<Option<TreeRef>> {
-    let mut leaves = LeafGatherer::new(changes.index, changes.history);
-    let entries = old.map_or(&[][..], |(tree, _)| tree.entries());
-    for (at, entry) in entries.iter().enumerate() {
-        let next = entries.get(at + 1).map(|next| &next.sep);
-        // A leaf that was re-sorted when its root was opened exists only in memory.
-        let tidy = !changes.is_before(next)
-            && !leaves.is_small(writer.limits)
-            && !dropped.touches(at)
-            && !old.is_some_and(|(tree, _)| tree.is_remade(at));
-        if tidy && dropped.attributes.is_empty() {
-            leaves.flush(writer)?;
-            leaves.keep(at, entry.clone());
-            continue;
+    let (mut leaves, mut inner) = (LeafGatherer::new(changes.index, changes.history), OldTree::default());
+    if let Some((tree, top)) = old {
+        let mut old = OldLeaves::new(tree, dropped);
+        if changes.peek().is_none() && !(0..tree.entries().len()).any(|at| old.is_suspect(at)) {
+            return Ok(top.copied());
         }
-        let leaf = old.expect("entries are of a tree").0.leaf(at)?;
-        if tidy && !leaf.attributes().any(|a| dropped.attributes.contains(&a)) {
-            leaves.flush(writer)?;
-            leaves.keep(at, entry.clone());
-            continue;
-        }
-        if !dropped.cuts(at) {
-            leaves.begin(&entry.sep);
-        }
-        leaves.replace(leaf.len());
-        rewrite(writer, &mut leaves, &leaf, &mut changes, dropped)?;
-        while changes.is_before(next) {
-            put(writer, &mut leaves, changes.next()?, dropped)?;
-        }
+        merge_leaves(writer, &mut leaves, &mut old, &mut changes)?;
+        inner = OldTree::read(&**tree.port(), top)?;
     }
     while changes.peek().is_some() {
         put(writer, &mut leaves, changes.next()?, dropped)?;
     }
     let leaves = leaves.finish(writer)?;
-    let old = match old {
-        Some((tree, top)) => OldTree::read(&**tree.port(), top)?,
-        None => OldTree::default(),
-    };
-    directories(writer, leaves, &old)
+    directories(writer, leaves, &inner)
+}
+
+/// Keeps or rewrites each leaf of the old tree.
+fn merge_leaves(
+    writer: &mut Writer<'_>,
+    leaves: &mut LeafGatherer,
+    old: &mut OldLeaves<'_>,
+    changes: &mut ChangeStream<'_>,
+) -> Result<()> {
+    let (entries, dropped) = (old.tree.entries(), old.dropped);
+    for (at, entry) in entries.iter().enumerate() {
+        let next = entries.get(at + 1).map(|next| &next.sep);
+        let tidy = !changes.is_before(next) && !leaves.is_small(writer.limits) && !old.is_outdated(at);
+        let leaf = (!tidy || old.is_suspect(at)).then(|| old.read(at, changes)).transpose()?;
+        let is_rewritten =
+            |leaf: &Arc<Leaf>| !tidy || leaf.attributes().any(|a| dropped.attributes.contains(&a));
+        let Some(leaf) = leaf.filter(is_rewritten) else {
+            leaves.flush(writer)?;
+            leaves.keep(at, entry.clone());
+            continue;
+        };
+        if !dropped.cuts(at) {
+            leaves.begin(&entry.sep);
+        }
+        leaves.replace(leaf.len());
+        rewrite(writer, leaves, &leaf, changes, dropped)?;
+        while changes.is_before(next) {
+            put(writer, leaves, changes.next()?, dropped)?;
+        }
+        // All of its rows may have been dropped.
+        writer.note_read()?;
+    }
+    Ok(())
 }
 
 /// Merges the rows of one leaf with the changes up to its last row.
@@ -115,11 +193,7 @@ fn rewrite(
             replaced |= order == Ordering::Equal;
             put(writer, leaves, changes.next()?, dropped)?;
         }
-        if replaced || dropped.attributes.contains(&datom.a) {
-            continue;
-        }
-        if dropped.takes(&datom) {
-            writer.excised(datom.a);
+        if replaced || dropped.attributes.contains(&datom.a) || dropped.takes(&datom) {
             continue;
         }
         leaves.push(writer, row)?;
@@ -136,11 +210,7 @@ fn put(
 ) -> Result<()> {
     let Some(change) = change else { return Ok(()) };
     let Some(t) = change.live else { return Ok(()) };
-    if dropped.attributes.contains(&change.a) {
-        return Ok(());
-    }
-    if dropped.takes(&change.fact()) {
-        writer.excised(change.a);
+    if dropped.attributes.contains(&change.a) || dropped.takes(&change.fact()) {
         return Ok(());
     }
     let FactChange { e, a, v, ended, .. } = change;

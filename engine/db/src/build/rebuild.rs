@@ -6,14 +6,16 @@
 
 use std::sync::Arc;
 
-use super::{Pace, SegmentSink, build};
+use super::levels::LevelPolicy;
+use super::writer::NodeLimits;
+use super::{Pace, SegmentSink, run_job};
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::codec::damaged;
 use crate::datoms::id::T;
 use crate::datoms::lineage::Lineage;
 use crate::schema::bootstrap::attr;
-use crate::segment::{Base, Build, Hash, LogTree, Root, Segment, SegmentPort};
+use crate::segment::{Base, Build, Hash, LogTree, ReadAhead, Root, Segment, SegmentPort};
 use crate::transaction::TxBody;
 
 /// The approximate memory that novelty and its index job need per datom and per transaction, besides their values.
@@ -53,11 +55,14 @@ impl Rebuild {
         let Some(Segment::Root(_, old)) = segment.as_deref() else {
             return Err(damaged("the segment is not a root").with("segment", root));
         };
-        let sink = &mut RebuildSink { has_words: old.words().is_some(), sink };
+        let sink =
+            &mut RebuildSink { has_words: old.words().is_some(), has_id_levels: old.has_id_levels(), sink };
         let log = LogTree::open(old.log.as_ref(), port)?;
         let mut db = Db::empty(self.build.incarnation, old.options);
         let (mut bytes, mut forgets, mut lossy_excision) = (0, !old.options.keep_history, None);
+        let mut ahead = ReadAhead::complete();
         for at in 0..log.entries().len() {
+            log.read_ahead(&mut ahead, at..log.entries().len(), Some);
             let leaf = log.leaf(at)?;
             for row in 0..leaf.len() {
                 if bytes >= self.novelty_bytes {
@@ -85,16 +90,18 @@ impl Rebuild {
     }
 
     fn index(&mut self, db: &Db, port: &Arc<dyn SegmentPort>, sink: &mut dyn SegmentSink) -> Result<Base> {
-        let root = build(db, self.build, Lineage::default(), sink)?;
+        let format = (NodeLimits::FORMAT, LevelPolicy::FORMAT);
+        let root = run_job(format, db, Some(&[]), self.build, Lineage::default(), sink)?;
         self.build.raft_index = self.build.raft_index.wrapping_add(1);
         Base::open(root, port.clone())
     }
 }
 
-/// A sink that accepts word indexes if the old root has some.
+/// A sink that accepts word indexes and levels of ids if the old root has some.
 struct RebuildSink<'s> {
     sink: &'s mut dyn SegmentSink,
     has_words: bool,
+    has_id_levels: bool,
 }
 
 impl SegmentSink for RebuildSink<'_> {
@@ -112,6 +119,14 @@ impl SegmentSink for RebuildSink<'_> {
 
     fn accepts_word_indexes(&self) -> bool {
         self.has_words
+    }
+
+    fn accepts_id_levels(&self) -> bool {
+        self.has_id_levels
+    }
+
+    fn note_read(&mut self) -> Result<()> {
+        self.sink.note_read()
     }
 
     fn pace(&self) -> Pace {

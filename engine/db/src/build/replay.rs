@@ -4,23 +4,27 @@
 //! the retractions of facts that were asserted after the cutoff. A replay would make those facts current again. When
 //! they ended is unknown, so their assertions are omitted, as history that was not kept.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
 use crate::database::Db;
+use crate::database::log_ahead::LogAhead;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::T;
 use crate::datoms::range::{Batch, Columns, Range};
 use crate::excision::Excision;
 use crate::schema::bootstrap::attr;
+use crate::segment::attempt::overlapped;
 use crate::transaction::TxBody;
 
 /// The log of a database, without the assertions whose retractions it has lost.
 pub struct Replay<'a> {
     db: &'a Db,
     omitted: FxHashSet<Datom>,
+    /// continues from one batch to the next
+    ahead: Mutex<LogAhead>,
 }
 
 impl<'a> Replay<'a> {
@@ -30,9 +34,9 @@ impl<'a> Replay<'a> {
     /// If the store fails.
     pub fn of(db: &'a Db) -> Result<Replay<'a>> {
         let excisions = excisions_with_cutoff(db)?;
-        let mut omitted = FxHashSet::default();
+        let (mut omitted, ahead) = (FxHashSet::default(), Mutex::new(LogAhead::new(true)));
         let Some(first) = excisions.iter().map(|excision| excision.before).min() else {
-            return Ok(Replay { db, omitted });
+            return Ok(Replay { db, omitted, ahead });
         };
         let is_exposed = |datom: &Datom| {
             let spans = |excision: &&Excision| (excision.before..excision.t).contains(&datom.t);
@@ -47,12 +51,11 @@ impl<'a> Replay<'a> {
                 open.insert(fact, datom.clone());
             }
         })?;
-        for assertion in open.into_values() {
-            if db.holds(assertion.e, assertion.a, &assertion.v.as_ref())?.is_none() {
-                omitted.insert(assertion);
-            }
+        let ended = |it: &Datom| Ok(db.holds(it.e, it.a, &it.v.as_ref())?.is_none().then(|| it.clone()));
+        for assertion in overlapped(open.into_values(), ended) {
+            omitted.extend(assertion?);
         }
-        Ok(Replay { db, omitted })
+        Ok(Replay { db, omitted, ahead })
     }
 
     /// At most `limit` transactions of `start..end`, as [`Db::log`] returns them.
@@ -60,6 +63,7 @@ impl<'a> Replay<'a> {
     /// # Errors
     /// If the store fails.
     pub fn log(&self, start: T, end: T, limit: usize) -> Result<Vec<Arc<TxBody>>> {
+        self.ahead.lock().unwrap_or_else(PoisonError::into_inner).advance(self.db, start, end);
         let mut bodies = self.db.log(start, end, limit)?;
         if !self.omitted.is_empty() {
             for body in &mut bodies {

@@ -1,11 +1,15 @@
 //! Tests of which segments an index job reuses and which it writes.
 
 mod bulk;
+mod costs;
 mod excisions;
+mod ids;
 mod levels;
 mod misses;
 mod pauses;
 mod reads;
+mod round_trips;
+mod succession;
 mod symbols;
 mod words;
 
@@ -18,7 +22,7 @@ use super::writer::NodeLimits;
 use super::*;
 use crate::segment::{Entry, MemoryPort, Segment, Tree};
 use crate::tests::{PortSink, commit, commit_at};
-use crate::{Datom, EntityId, Incarnation, Options, Partition, TxBody};
+use crate::{Datom, EntityId, Incarnation, Options, Partition, TxBody, Value};
 
 const INCARNATION: Incarnation = Incarnation(9);
 const SMALL: NodeLimits = NodeLimits { rows: 8, weight: 256, children: 4 };

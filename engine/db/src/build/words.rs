@@ -8,15 +8,18 @@ mod runs;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::fetches::{EarlyFetches, Wanted};
 use super::writer::Writer;
 use crate::Result;
 use crate::database::Db;
+use crate::database::filtered_scan::to_the_end;
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::ValueRef;
 use crate::segment::TreeRef;
+use crate::segment::attempt::overlapped;
 use crate::segment::word_tree::{Run, WordTree};
 use crate::text::index::{Document, Inverted, WordIndex, each_posting};
 use runs::RunWriter;
@@ -50,7 +53,7 @@ pub(super) fn tree(writer: &mut Writer<'_>, db: &Db) -> Result<Option<TreeRef>> 
             AttributeJob { db, a, output: &mut output, runs: Vec::new(), drops_excised: runs.is_some() };
         match old.zip(runs) {
             Some((old, runs)) => job.update(old, runs, novelty.remove(&a).unwrap_or_default())?,
-            None => job.add_history([Range::attr(a)].into_iter())?,
+            None => job.add_history()?,
         }
         catalog.push((a, job.runs));
     }
@@ -66,7 +69,7 @@ pub(super) fn extended(writer: &mut Writer<'_>, db: &Db, t: T) -> Result<Option<
     for (a, runs) in attributes.into_iter().zip(before) {
         let (db, runs) = runs.map_or((db, Vec::new()), |runs| (&added, runs));
         let mut job = AttributeJob { db, a, output: &mut output, runs, drops_excised: false };
-        job.add_history([Range::attr(a)].into_iter())?;
+        job.add_history()?;
         catalog.push((a, job.runs));
     }
     output.finish(db.base(), &catalog)
@@ -111,13 +114,14 @@ impl AttributeJob<'_, '_, '_> {
     fn update(&mut self, old: &WordTree, runs: Vec<Run>, mut novelty: Vec<(Document, &str)>) -> Result<()> {
         let mut excised: Vec<u64> =
             novelty.extract_if(.., |(it, _)| self.is_excised(it)).map(|(it, _)| it.e).collect();
-        let mut affected = Vec::new();
+        let (mut affected, mut early) = (Vec::new(), EarlyFetches::default());
         for run in runs.iter().filter(|_| self.db.has_excised()) {
             let before = excised.len();
             excised.extend(
                 old.open(*run).all_documents()?.iter().filter(|it| self.is_excised(it)).map(|it| it.e),
             );
             affected.extend((excised.len() > before).then_some(*run));
+            self.output.note_read()?;
         }
         if novelty.is_empty() && excised.is_empty() {
             self.runs = runs;
@@ -127,6 +131,11 @@ impl AttributeJob<'_, '_, '_> {
         self.output.pace().each(novelty).for_each(|(document, text)| new.add(document, text));
         let (past, present): (Vec<Run>, Vec<Run>) = runs.into_iter().partition(|run| run.is_past);
         let (kept_past, kept) = (self.unmerged_past(&past), self.unmerged_present(&present, &new));
+        let mut wanted = Wanted::default();
+        for section in past[kept_past..].iter().chain(&present[kept..]).flat_map(Run::sections) {
+            wanted.add(old.0.entries(), None, old.leaves(section));
+        }
+        early.replace(&**old.0.port(), wanted);
         for run in past[..kept_past].iter().chain(&present[..kept]) {
             let fate = if run.is_past { Fate::Past } else { Fate::Present };
             match affected.contains(run) {
@@ -144,8 +153,7 @@ impl AttributeJob<'_, '_, '_> {
         self.drops_excised = false;
         excised.sort_unstable();
         excised.dedup();
-        let a = self.a;
-        self.add_history(excised.into_iter().map(|e| Range::entity_attr(EntityId(e), a)))
+        self.add_entities(excised)
     }
 
     fn is_excised(&self, document: &Document) -> bool {
@@ -170,26 +178,39 @@ impl AttributeJob<'_, '_, '_> {
         if has_garbage { 0 } else { self.output.unmerged(present, new.bytes()) }
     }
 
-    /// Indexes all events in `ranges`.
-    fn add_history(&mut self, ranges: impl Iterator<Item = Range>) -> Result<()> {
-        let (history, mut batch, mut index) = (self.db.history(), Batch::new(None), WordIndex::default());
-        for range in ranges {
-            let mut scan = history.scan(&range, Columns::ALL);
-            while scan.next(&mut batch)? {
-                for row in 0..batch.rows {
-                    let ValueRef::String(text) = batch.v.get(row) else { continue };
-                    let document = Document::new(batch.e[row], text, batch.t[row], batch.added[row]);
-                    let continues_fact =
-                        index.documents.last().is_some_and(|last| last.fact() == document.fact());
-                    if index.bytes() >= self.output.max_run_bytes() && !continues_fact {
-                        self.merge(&[&std::mem::take(&mut index)], true)?;
-                    }
-                    index.add(document, text);
-                    self.output.pace().step();
-                }
-            }
+    /// Indexes all events of the attribute.
+    fn add_history(&mut self) -> Result<()> {
+        let (history, mut index) = (self.db.history(), WordIndex::default());
+        each_text(&history, &Range::attr(self.a), |document, text| self.add(&mut index, document, text))?;
+        self.merge(&[&index], true)
+    }
+
+    /// Indexes all events of `entities`.
+    fn add_entities(&mut self, entities: Vec<u64>) -> Result<()> {
+        let (history, a, mut index) = (self.db.history(), self.a, WordIndex::default());
+        let read = |e: &u64| {
+            let mut texts = Vec::new();
+            each_text(&history, &Range::entity_attr(EntityId(*e), a), |document, text| {
+                texts.push((document, text.to_owned()));
+                Ok(())
+            })
+            .map(|()| texts)
+        };
+        for texts in overlapped(entities, read) {
+            texts?.into_iter().try_for_each(|(document, text)| self.add(&mut index, document, &text))?;
         }
         self.merge(&[&index], true)
+    }
+
+    /// Adds an event to `index`, which is written first if it is full.
+    fn add(&mut self, index: &mut WordIndex, document: Document, text: &str) -> Result<()> {
+        let continues_fact = index.documents.last().is_some_and(|last| last.fact() == document.fact());
+        if index.bytes() >= self.output.max_run_bytes() && !continues_fact {
+            self.merge(&[&std::mem::take(index)], true)?;
+        }
+        index.add(document, text);
+        self.output.pace().step();
+        Ok(())
     }
 
     /// Copies `sources`, and separates the intervals that they close. They are `complete` if no other run has an event of
@@ -251,4 +272,16 @@ impl AttributeJob<'_, '_, '_> {
         }
         Ok(())
     }
+}
+
+/// Visits the events of strings in `range`.
+fn each_text(history: &Db, range: &Range, mut visit: impl FnMut(Document, &str) -> Result<()>) -> Result<()> {
+    let (mut scan, mut batch) = (to_the_end(history.scan(range, Columns::ALL)), Batch::new(None));
+    while scan.next(&mut batch)? {
+        for row in 0..batch.rows {
+            let ValueRef::String(text) = batch.v.get(row) else { continue };
+            visit(Document::new(batch.e[row], text, batch.t[row], batch.added[row]), text)?;
+        }
+    }
+    Ok(())
 }

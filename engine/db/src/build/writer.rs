@@ -1,6 +1,6 @@
 //! Splits rows into leaves, within the size limits of a leaf.
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashSet;
 
 use crate::Result;
 use crate::datoms::id::AttrId;
@@ -45,14 +45,11 @@ pub(crate) struct Writer<'a> {
     sink: &'a mut dyn SegmentSink,
     /// for segments that no job is expected to replace soon
     compression: Compression,
-    /// the number of excised rows omitted from the tree being written, per attribute
-    excised: FxHashMap<AttrId, u64>,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(build: Build, limits: NodeLimits, sink: &'a mut dyn SegmentSink) -> Writer<'a> {
-        let (pace, excised) = (sink.pace(), FxHashMap::default());
-        Writer { build, limits, pace, sink, compression: Compression::Size, excised }
+        Writer { build, limits, pace: sink.pace(), sink, compression: Compression::Size }
     }
 
     /// Compresses all segments quickly, for a caller that waits for them.
@@ -60,14 +57,10 @@ impl<'a> Writer<'a> {
         Writer { compression: Compression::Speed, ..self }
     }
 
-    /// Counts an omitted row.
-    pub(crate) fn excised(&mut self, a: AttrId) {
-        *self.excised.entry(a).or_default() += 1;
-    }
-
-    /// Returns and resets the counts of omitted rows.
-    pub(crate) fn take_excised(&mut self) -> FxHashMap<AttrId, u64> {
-        std::mem::take(&mut self.excised)
+    /// Pauses and reports progress after a leaf was read.
+    pub(super) fn note_read(&mut self) -> Result<()> {
+        self.pace.pause();
+        self.sink.note_read()
     }
 
     pub(crate) fn flush(&mut self) -> Result<()> {

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::Db;
+use super::log_ahead::LogAhead;
 use crate::Result;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, Partition, T};
@@ -24,8 +25,9 @@ impl Db {
         t: T,
         mut visit: impl FnMut(&Datom) -> ControlFlow<B>,
     ) -> Result<Option<B>> {
-        let end = T(self.basis().0 + 1);
+        let (end, mut ahead) = (T(self.basis().0 + 1), LogAhead::new(false));
         for start in (t.0 + 1..end.0).step_by(MAX_TRANSACTIONS) {
+            ahead.advance(self, T(start), end);
             for body in self.log(T(start), end, MAX_TRANSACTIONS)? {
                 let mut all = || {
                     of_transaction_table(&body).try_for_each(|datom| visit(&datom))?;

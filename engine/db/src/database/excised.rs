@@ -8,6 +8,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;
 
+use super::log_ahead::LogAhead;
 use super::{Db, View};
 use crate::Result;
 use crate::datoms::datom::{Datom, DatomRef};
@@ -100,7 +101,9 @@ impl Db {
     /// Calls `visit` for each datom of the transactions `first..=last` in the log, retractions before the assertions of
     /// the same transaction.
     pub(crate) fn visit_log(&self, first: T, last: T, mut visit: impl FnMut(&Datom)) -> Result<()> {
+        let mut ahead = LogAhead::new(true);
         for start in (first.0.max(1)..=last.0).step_by(LOG_BATCH) {
+            ahead.advance(self, T(start), T(last.0 + 1));
             for body in self.log(T(start), T(last.0 + 1), LOG_BATCH)? {
                 body.datoms.iter().filter(|datom| !datom.added).for_each(&mut visit);
                 body.datoms.iter().filter(|datom| datom.added).for_each(&mut visit);

@@ -18,6 +18,7 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, PackedBatch, PackedProbe, Range};
 use crate::datoms::value::{Value, ValueRef};
+use crate::segment::attempt::overlapped;
 use crate::transaction::TxBody;
 
 /// A predicate on datoms. It must return the same result for the same rows of the same value.
@@ -167,10 +168,12 @@ impl Db {
             return Ok(None);
         }
         let mut datoms = Vec::new();
-        for datom in self.log_datoms(&body)?.into_iter().filter(|datom| datom.added) {
-            if self.holds(datom.e, datom.a, &datom.v.as_ref())? == Some(t) {
-                datoms.push(datom);
-            }
+        let logged = self.log_datoms(&body)?;
+        let held = |datom: &&Datom| {
+            Ok((self.holds(datom.e, datom.a, &datom.v.as_ref())? == Some(t)).then(|| (*datom).clone()))
+        };
+        for datom in overlapped(logged.iter().filter(|datom| datom.added), held) {
+            datoms.extend(datom?);
         }
         datoms.compact().sort_by(|x, y| Index::Eavt.cmp(&x.as_ref(), &y.as_ref()));
         Ok(Some(Batch::of_datoms(&datoms)))

@@ -1,5 +1,6 @@
 //! The public scan: the rows that are visible in the view and pass the restriction and the filters.
 
+use std::collections::VecDeque;
 use std::ops::Bound;
 
 use super::Db;
@@ -15,7 +16,12 @@ use crate::reads::Region;
 use crate::scan::ViewScan;
 use crate::scan::events::EventScan;
 use crate::scan::stepwise::StepwiseScan;
+use crate::segment::attempt::{fetches_started, overlapped};
 use crate::segment::zone::Zone;
+
+/// If the check of a scan fetches segments, it takes up to this many batches at once, with about this much text.
+const CHECKED_BATCHES: usize = 128;
+const CHECKED_TEXT_BYTES: usize = 8 << 20;
 
 /// Rows of a range, a batch at a time.
 pub struct Scan<'a> {
@@ -25,6 +31,18 @@ pub struct Scan<'a> {
     columns: Columns,
     /// for a recorded value: what is recorded when the first batch is read
     unrecorded: Option<Box<(&'a Db, Region)>>,
+    ahead: CheckAhead,
+}
+
+/// Lets the checks of several batches share their round trips.
+#[derive(Default)]
+struct CheckAhead {
+    /// the scan is read to its end
+    is_allowed: bool,
+    /// the last check has started fetches
+    is_useful: bool,
+    /// the checked batches; only the last can be an error
+    ready: VecDeque<Result<PackedBatch>>,
 }
 
 /// The rows that are visible in the view.
@@ -70,6 +88,25 @@ impl<'a> RowCheck<'a> {
             None => (RowCheck::None, Columns::NONE),
         }
     }
+
+    /// For each row of `batch`, whether it is visible; `None` if there is nothing to check.
+    fn keep(self, batch: &mut PackedBatch) -> Result<Option<Vec<bool>>> {
+        match self {
+            RowCheck::Entities(restriction) if batch.rows > 0 => {
+                let mut keep = restriction.keep_entities(&batch.e)?;
+                keep_public(&mut keep, &batch.e, &batch.a);
+                Ok(Some(keep))
+            }
+            RowCheck::Datoms(db) if batch.rows > 0 => {
+                let boxed = std::mem::replace(batch, PackedBatch::of_type(None));
+                let boxed = boxed.map_values(PackedColumn::into_column);
+                let keep = db.kept(&boxed);
+                *batch = boxed.map_values(PackedColumn::Plain);
+                keep.map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
 }
 
 /// Scans `ranges` one after the other, each in any order, which is much faster in a history view. With `added`, rows of
@@ -82,7 +119,20 @@ pub fn scan_in_any_order(db: &Db, ranges: Vec<Range>, added: Option<bool>, colum
     let (check, needed) = RowCheck::of(db, None);
     let rows =
         VisibleScan::Events(Box::new(EventScan::new(&db.sources, ranges, added, columns.with(needed))));
-    Scan { rows, check, columns, unrecorded: None }
+    Scan { rows, check, columns, unrecorded: None, ahead: CheckAhead::default() }
+}
+
+/// Hints that `scan` will be read to its end, so that its leaves are fetched together from the start.
+#[must_use]
+pub fn to_the_end(mut scan: Scan<'_>) -> Scan<'_> {
+    match &mut scan.rows {
+        VisibleScan::Plain(rows) => rows.hints.is_complete = true,
+        VisibleScan::Stepwise(rows) => rows.hints.is_complete = true,
+        VisibleScan::Events(rows) => rows.is_complete = true,
+        VisibleScan::Log(rows) => rows.ahead.is_complete = true,
+    }
+    scan.ahead.is_allowed = true;
+    scan
 }
 
 /// True if a history view of `db` has only assertions of `a`, which a lookup in its netted view finds faster. This
@@ -100,7 +150,7 @@ pub fn never_retracts(db: &Db, a: AttrId) -> Result<bool> {
 pub fn scan_log(db: &Db, selection: LogSelection, columns: Columns, first_rows: usize) -> Scan<'_> {
     let (check, needed) = RowCheck::of(db, selection.a);
     let rows = VisibleScan::Log(Box::new(LogScan::new(db, selection, columns.with(needed), first_rows)));
-    Scan { rows, check, columns, unrecorded: None }
+    Scan { rows, check, columns, unrecorded: None, ahead: CheckAhead::default() }
 }
 
 impl<'a> Scan<'a> {
@@ -122,7 +172,7 @@ impl<'a> Scan<'a> {
             ))),
         };
         let unrecorded = db.is_recorded().then(|| Box::new((db, Region::around(range))));
-        Scan { rows, check, columns, unrecorded }
+        Scan { rows, check, columns, unrecorded, ahead: CheckAhead::default() }
     }
 
     /// Clears `batch` and fills it with at most [`BATCH_ROWS`] rows. For a filtered or restricted value,
@@ -153,24 +203,51 @@ impl<'a> Scan<'a> {
     }
 
     fn next_checked(&mut self, batch: &mut PackedBatch) -> Result<bool> {
+        if self.ahead.is_useful && self.ahead.ready.is_empty() {
+            self.check_ahead(batch);
+        }
+        if let Some(ready) = self.ahead.ready.pop_front() {
+            *batch = ready?;
+            return Ok(true);
+        }
         let more = self.rows.next(batch)?;
-        let keep = match self.check {
-            RowCheck::Entities(restriction) if batch.rows > 0 => {
-                let mut keep = restriction.keep_entities(&batch.e)?;
-                keep_public(&mut keep, &batch.e, &batch.a);
-                keep
-            }
-            RowCheck::Datoms(db) if batch.rows > 0 => {
-                let boxed = std::mem::replace(batch, PackedBatch::of_type(None));
-                let boxed = boxed.map_values(PackedColumn::into_column);
-                let keep = db.kept(&boxed);
-                *batch = boxed.map_values(PackedColumn::Plain);
-                keep?
-            }
-            _ => return Ok(more),
-        };
-        batch.retain(&keep, self.columns);
+        let started = fetches_started();
+        if let Some(keep) = self.check.keep(batch)? {
+            batch.retain(&keep, self.columns);
+        }
+        self.ahead.is_useful = self.ahead.is_allowed && fetches_started() != started;
         Ok(more)
+    }
+
+    /// Reads and checks the next batches, which have the type of `batch`.
+    #[cold]
+    fn check_ahead(&mut self, batch: &mut PackedBatch) {
+        let (mut batches, mut bytes, mut more) = (Vec::new(), 0, Ok(true));
+        while matches!(more, Ok(true)) && batches.len() < CHECKED_BATCHES && bytes < CHECKED_TEXT_BYTES {
+            more = self.rows.next(batch);
+            if matches!(more, Ok(true)) {
+                bytes += batch.v.text_bytes();
+                batches.push(batch.take());
+            }
+        }
+        let (mut verdicts, mut failure, started) = (Vec::new(), more.err(), fetches_started());
+        for keep in overlapped(0..batches.len(), |at| self.check.keep(&mut batches[*at])) {
+            match keep {
+                Ok(keep) => verdicts.push(keep),
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
+        }
+        self.ahead.is_useful = fetches_started() != started;
+        for (mut batch, keep) in batches.into_iter().zip(verdicts) {
+            if let Some(keep) = keep {
+                batch.retain(&keep, self.columns);
+            }
+            self.ahead.ready.push_back(Ok(batch));
+        }
+        self.ahead.ready.extend(failure.map(Err));
     }
 
     /// Hints that the reader discards values outside `wanted`, so that leaves with only such values can be skipped.
@@ -181,8 +258,8 @@ impl<'a> Scan<'a> {
         }
         let zone = Zone::between(&wanted.0, &wanted.1);
         match &mut self.rows {
-            VisibleScan::Plain(rows) => rows.wanted = zone,
-            VisibleScan::Stepwise(rows) => rows.wanted = zone,
+            VisibleScan::Plain(rows) => rows.hints.wanted = zone,
+            VisibleScan::Stepwise(rows) => rows.hints.wanted = zone,
             VisibleScan::Events(_) | VisibleScan::Log(_) => {}
         }
         self

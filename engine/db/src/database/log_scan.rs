@@ -11,10 +11,11 @@ use std::sync::Arc;
 use rustc_hash::FxHashSet;
 
 use super::excised::ends_excised;
+use super::log_ahead::LogAhead;
 use super::{Db, View};
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
-use crate::datoms::datom::DatomRef;
+use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Direction, Key, PackedBatch, Range};
@@ -23,7 +24,8 @@ use crate::novelty::Layer;
 use crate::reads::Region;
 use crate::scan::{ViewScan, fill};
 use crate::schema::bootstrap::attr;
-use crate::segment::LogLeaf;
+use crate::segment::attempt::{Attempts, overlapped};
+use crate::segment::{LogLeaf, LogTree};
 use crate::transaction::EncodedDatoms;
 
 /// A batch ends after this many datoms, even if none is selected, so that the reader can stop.
@@ -67,6 +69,7 @@ pub(super) struct LogScan<'a> {
     open: Option<OpenTransaction<'a>>,
     /// the leaf of the log that was read last
     leaf: Option<Arc<LogLeaf>>,
+    pub(super) ahead: LogAhead,
     /// the size of the next batch
     batch_rows: usize,
 }
@@ -98,6 +101,10 @@ struct RowWriter<'a> {
     forgetful: Option<Arc<FxHashSet<AttrId>>>,
     /// the work for this batch, in datoms
     passed: usize,
+    /// once a lookup has missed a segment: the rows of this batch that remain to be looked up, and their datoms
+    postponed: Vec<(usize, Datom)>,
+    /// the fetches of that lookup
+    missed: Attempts,
 }
 
 /// Estimates the work of reading the transactions `ts` from the log, in datoms. Ignores the view, and reads no leaves.
@@ -150,16 +157,37 @@ impl<'a> LogScan<'a> {
         if let Transactions::Range(ts, _) = &mut transactions {
             *ts = window.lo.max(*ts.start())..=window.hi.min(*ts.end());
         }
-        let rows =
-            RowWriter { db, columns, e, a, added, t: T(0), is_doubtful: true, forgetful: None, passed: 0 };
+        let (t, forgetful, passed, postponed, missed) = Default::default();
+        let rows = RowWriter {
+            db,
+            columns,
+            e,
+            a,
+            added,
+            t: T(t),
+            is_doubtful: true,
+            forgetful,
+            passed,
+            postponed,
+            missed,
+        };
         let (visible, batch_rows) = (window.lo..=window.hi, first_rows.clamp(1, BATCH_ROWS));
-        LogScan { rows, transactions, visible, open: None, leaf: None, batch_rows }
+        LogScan {
+            rows,
+            transactions,
+            visible,
+            open: None,
+            leaf: None,
+            ahead: LogAhead::new(false),
+            batch_rows,
+        }
     }
 
     /// Refills `batch`, which may stay empty; false at the end.
     pub(super) fn next(&mut self, batch: &mut PackedBatch) -> Result<bool> {
         batch.drop_all();
         self.rows.passed = 0;
+        self.rows.postponed.clear();
         if self.rows.forgetful.is_none() {
             self.rows.forgetful = Some(self.rows.db.forgetful_attributes()?);
         }
@@ -173,11 +201,11 @@ impl<'a> LogScan<'a> {
                 Transactions::Range(ts, Direction::Backward) => ts.next_back(),
                 Transactions::List(ts) => ts.find(|t| self.visible.contains(t)),
             };
-            let Some(t) = next else { return Ok(batch.rows > 0) };
+            let Some(t) = next else { return self.rows.look_up_postponed(batch).map(|()| batch.rows > 0) };
             self.begin(T(t), batch)?;
         }
         self.batch_rows = BATCH_ROWS.min(self.batch_rows * GROWTH);
-        Ok(true)
+        self.rows.look_up_postponed(batch).map(|()| true)
     }
 
     /// Opens transaction `t`, and appends its datoms from the transaction table.
@@ -219,7 +247,10 @@ impl<'a> LogScan<'a> {
         let base = self.rows.db.base().ok_or_else(missing)?;
         let (leaf, row) = match self.leaf.take().and_then(|leaf| leaf.row_of(t).map(|row| (leaf, row))) {
             Some(found) => found,
-            None => base.log.row(t)?.ok_or_else(missing)?,
+            None => {
+                self.read_ahead(&base.log, t);
+                base.log.row(t)?.ok_or_else(missing)?
+            }
         };
         // In novelty, such a retraction has a flag.
         if !self.rows.is_doubtful
@@ -233,6 +264,20 @@ impl<'a> LogScan<'a> {
         self.open = Some(OpenTransaction::Stored { row, offset: reader.position(), datoms });
         let leaf = self.leaf.insert(leaf);
         Ok((leaf.instant(row), leaf.client_id(row)))
+    }
+
+    /// Called before the leaf of `t` is read.
+    fn read_ahead(&mut self, log: &LogTree, t: T) {
+        match &self.transactions {
+            Transactions::Range(ts, Direction::Forward) => {
+                self.ahead.advance(self.rows.db, t, T(ts.end().saturating_add(1)));
+            }
+            Transactions::Range(ts, Direction::Backward) => self.ahead.go_back(log, t, T(*ts.start())),
+            Transactions::List(ts) => {
+                let visible = ts.as_slice().partition_point(|t| t <= self.visible.end());
+                self.ahead.advance_among(log, t, &ts.as_slice()[..visible]);
+            }
+        }
     }
 
     /// Reads the open transaction until it or the batch ends.
@@ -289,32 +334,59 @@ impl RowWriter<'_> {
     fn write(&mut self, datom: &DatomRef<'_>, batch: &mut PackedBatch) -> Result<()> {
         let is_certain =
             !self.is_doubtful && self.forgetful.as_ref().is_some_and(|all| !all.contains(&datom.a));
-        if is_certain || self.is_in_index(datom)? {
+        if is_certain || self.may_be_in_index(datom, batch.rows)? {
             fill::row(batch, self.columns, datom);
         }
         Ok(())
     }
 
-    fn is_in_index(&mut self, datom: &DatomRef<'_>) -> Result<bool> {
-        let DatomRef { e, a, v, t, added } = *datom;
-        if !added && !self.db.view().history {
+    /// False if the view lacks `datom`. If that takes a fetch, it is decided later, for `row` of the batch.
+    fn may_be_in_index(&mut self, datom: &DatomRef<'_>, row: usize) -> Result<bool> {
+        if !datom.added && !self.db.view().history {
             return Ok(false);
         }
         self.passed += LOOKUP_DATOMS;
-        self.db.record_entity(e, a);
-        if !self.db.view().history {
-            return Ok(self.db.is_held(e, a, &v)? == Some(t));
-        }
-        let fact = Range::prefix(Index::Aevt, Key { e: Some(e), a: Some(a), v: Some(v.to_value()) });
-        let mut scan = ViewScan::new(&self.db.sources, &fact, Columns::T.with(Columns::ADDED));
-        let mut events = PackedBatch::of_type(None);
-        while scan.next(&mut events)? {
-            if events.t.iter().zip(&events.added).any(|event| event == (&t.0, &added)) {
-                return Ok(true);
+        self.db.record_entity(datom.e, datom.a);
+        if self.postponed.is_empty() {
+            let mut attempts = Attempts::default();
+            if let Some(found) = attempts.attempt(|| is_in_index(self.db, datom)) {
+                return found;
             }
+            self.missed = attempts;
         }
-        Ok(false)
+        self.postponed.push((row, datom.to_datom()));
+        Ok(true)
     }
+
+    /// Removes the postponed rows that the view lacks.
+    fn look_up_postponed(&mut self, batch: &mut PackedBatch) -> Result<()> {
+        if self.postponed.is_empty() {
+            return Ok(());
+        }
+        let (mut keep, _missed) = (vec![true; batch.rows], std::mem::take(&mut self.missed));
+        let found = overlapped(&self.postponed, |(_, datom)| is_in_index(self.db, &datom.as_ref()));
+        for ((row, _), found) in self.postponed.iter().zip(found) {
+            keep[*row] = found?;
+        }
+        batch.retain(&keep, self.columns);
+        Ok(())
+    }
+}
+
+fn is_in_index(db: &Db, datom: &DatomRef<'_>) -> Result<bool> {
+    let DatomRef { e, a, v, t, added } = *datom;
+    if !db.view().history {
+        return Ok(db.is_held(e, a, &v)? == Some(t));
+    }
+    let fact = Range::prefix(Index::Aevt, Key { e: Some(e), a: Some(a), v: Some(v.to_value()) });
+    let mut scan = ViewScan::new(&db.sources, &fact, Columns::T.with(Columns::ADDED));
+    let mut events = PackedBatch::of_type(None);
+    while scan.next(&mut events)? {
+        if events.t.iter().zip(&events.added).any(|event| event == (&t.0, &added)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Db {

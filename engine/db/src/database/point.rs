@@ -18,6 +18,7 @@ use crate::scan::transaction_table::TableColumn;
 use crate::scan::trees::TreeRow;
 use crate::schema::Cardinality;
 use crate::schema::bootstrap::attr;
+use crate::segment::attempt::overlapped;
 
 impl Db {
     /// The values of `a` for one entity, with their t, in value order. O(log n). A history view returns the net result
@@ -173,22 +174,6 @@ impl Db {
         Ok(net(&window, found))
     }
 
-    /// The t of the datom `[e a v]` in the trees, matching the value exactly: decimals of another scale are different
-    /// rows.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub(crate) fn indexed_as_written(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
-        let (window, mut found) = (self.sources.netting_window(), FactHistory::new());
-        let range = Range::prefix(Index::Eavt, Key { e: Some(e), a: Some(a), v: Some(v.to_value()) });
-        self.sources.visit_trees(&window, &range, |row, marks| {
-            if row.v().cmp_index(v) == Ordering::Equal {
-                found.extend_from_slice(marks);
-            }
-        })?;
-        Ok(net(&window, found))
-    }
-
     /// Finds the first entity with the value `v` for `a`, matched by identity, as a lookup ref does. In a history view,
     /// if no entity has the value any more, finds the last one that had it. O(log n + entities that had the value) if
     /// `a` is in AVET, otherwise O(datoms of `a`).
@@ -258,8 +243,8 @@ impl Db {
             self.schema().attributes().filter(|attribute| attribute.is_ref() && is_wanted(attribute.id));
         let mut attrs: SmallVec<[AttrId; 16]> = refs.map(|attribute| attribute.id).collect();
         attrs.compact().sort_unstable();
-        let mut found = Vec::new();
-        for a in attrs {
+        let through = |&a: &AttrId| {
+            let mut found = Vec::new();
             if self.avet_is_whole(a) && !self.hides() {
                 self.record_value(a, &ValueRef::Ref(target));
                 let rows = self.entities_with(a, &ValueRef::Ref(target))?;
@@ -267,6 +252,11 @@ impl Db {
             } else {
                 self.scan_referrers(a, target, &mut found)?;
             }
+            Ok(found)
+        };
+        let mut found = Vec::new();
+        for rows in overlapped(attrs, through) {
+            found.extend(rows?);
         }
         Ok(found)
     }
@@ -325,7 +315,9 @@ impl Db {
         mut visit: impl FnMut(TreeRow<'_>, FactEvent),
     ) {
         let key = KeyHash::of_prefix(index, seek);
-        for held in &self.sources.layers {
+        let has_attribute =
+            |held: &&LayerView| seek.a.is_none_or(|a| held.layer.attributes.may_contain(AttrId(a)));
+        for held in self.sources.layers.iter().filter(has_attribute) {
             let Some(span) = LayerWindow::of(window, held) else { continue };
             let (events, (levels, unsorted)) =
                 (held.layer.events(), held.layer.nearly_sorted_runs(index, held.end));

@@ -1,5 +1,6 @@
 //! Batched lookups: many keys of one attribute in one forward pass. Joins are built on these.
 
+mod ahead;
 mod patch;
 mod run;
 mod source;
@@ -12,6 +13,7 @@ use std::ops::Range as Rows;
 use smallvec::SmallVec;
 
 use super::filter::SoughtKeys;
+use super::filtered_scan::to_the_end;
 use super::{Db, View};
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, FactEvent, FactHistory, LayerWindow, Window};
@@ -28,6 +30,8 @@ use crate::scan::fold::UsableFold;
 use crate::scan::transaction_table::{TableColumn, TableCursor};
 use crate::scan::trees::TreeRow;
 use crate::scan::whole_attribute::{BestSource, WholeAttribute};
+use crate::segment::attempt::overlapped;
+use ahead::LookupAhead;
 use run::RunSource;
 use source::{LookupKey, LookupKeys, ProbeSource, find_lines};
 use tree::TreeSource;
@@ -69,23 +73,39 @@ impl Db {
         let few =
             entities.len() <= if is_writer { FEW_KEYS_OF_WRITER } else { FEW_KEYS } && self.base().is_some();
         let folded = || self.sources.ready_fold(Index::Aevt, a, &window).is_some();
+        if let Some(column) = TableColumn::of_attr(a).filter(|_| entities.len() > 1) {
+            return self.probe_table(column, entities, &window, with_t);
+        }
         if TableColumn::of_attr(a).is_some() || (few && !folded()) {
             let mut probe = self.no_probe(a);
-            let column = TableColumn::of_attr(a).filter(|_| entities.len() > 1);
-            let open = |column| TableCursor::open(&self.sources, column, &window, &Range::attr(a));
-            let mut table = column.map(open).transpose()?.flatten();
-            for (i, &e) in entities.iter().enumerate() {
-                if let Some((table, t)) = table.as_mut().zip(EntityId(e).as_t()) {
-                    table.find(t)?.into_iter().for_each(|v| probe.push_value(i, v, t.0, with_t));
-                    continue;
-                }
-                for (v, t) in self.held_values(EntityId(e), a)? {
-                    probe.push_value(i, v.as_ref(), t.0, with_t);
-                }
+            for (i, values) in overlapped(entities, |e| self.held_values(EntityId(**e), a)).enumerate() {
+                values?.iter().for_each(|(v, t)| probe.push_value(i, v.as_ref(), t.0, with_t));
             }
             return Ok(probe);
         }
         self.probe(Index::Aevt, a, &LookupKeys::Entities(entities.into()), &window, with_t)
+    }
+
+    /// Looks up a column of the transaction table, in one pass over the log.
+    fn probe_table(
+        &self,
+        column: TableColumn,
+        entities: &[u64],
+        window: &Window,
+        with_t: bool,
+    ) -> Result<PackedProbe> {
+        let (a, mut probe) = (column.attr(), self.no_probe(column.attr()));
+        let mut table = TableCursor::open(&self.sources, column, window, &Range::attr(a))?;
+        for (i, &e) in entities.iter().enumerate() {
+            if let Some((table, t)) = table.as_mut().zip(EntityId(e).as_t()) {
+                table.find(entities, i)?.into_iter().for_each(|v| probe.push_value(i, v, t.0, with_t));
+                continue;
+            }
+            for (v, t) in self.held_values(EntityId(e), a)? {
+                probe.push_value(i, v.as_ref(), t.0, with_t);
+            }
+        }
+        Ok(probe)
     }
 
     /// Returns the entities, ascending, that have each of `values` for `a`. The values must be in index order and are
@@ -141,7 +161,9 @@ impl Db {
             }
             BestSource::Several(fold) => fold,
         };
-        let mut sources = self.probe_sources(index, a, window, keys.len());
+        let trees = self.sources.trees(index, window);
+        let ahead = LookupAhead::new(&trees, a, keys);
+        let mut sources = self.probe_sources(index, a, window, keys.len(), &ahead);
         if let Some(fold) = fold.filter(|_| self.sources.gains_by_fold(sources.len(), window)) {
             fold.warm(keys.len() * SOURCE_ROWS);
         }
@@ -258,7 +280,8 @@ impl Db {
         let netting = self.unrestricted().with_view(View { history: false, ..self.sources.view });
         let netting = Db { recorder: None, ..netting };
         let mut batch = Batch::new(ty);
-        let mut scan = netting.scan(&Range::attr(a), Columns::E.with(Columns::V).with(Columns::T));
+        let mut scan =
+            to_the_end(netting.scan(&Range::attr(a), Columns::E.with(Columns::V).with(Columns::T)));
         let mut found: Vec<(u32, u64, u64)> = Vec::new();
         while scan.next(&mut batch)? {
             for row in 0..batch.rows {
@@ -274,13 +297,14 @@ impl Db {
     }
 
     /// The runs from oldest to newest, and then the trees.
-    fn probe_sources(
-        &self,
+    fn probe_sources<'a>(
+        &'a self,
         index: Index,
         a: AttrId,
         window: &Window,
         keys: usize,
-    ) -> SmallVec<[ProbeSource<'_>; 6]> {
+        ahead: &'a LookupAhead<'a>,
+    ) -> SmallVec<[ProbeSource<'a>; 6]> {
         let mut sources = SmallVec::new();
         for held in &self.sources.layers {
             let Some(span) = LayerWindow::of(window, held) else { continue };
@@ -293,8 +317,8 @@ impl Db {
             let twice = held.upto == 0 && self.base().is_some();
             sources.extend(runs.map(|run| ProbeSource::SortedRun(run.or_twice(twice))));
         }
-        let trees = self.sources.trees(index, window).into_iter();
-        sources.extend(trees.map(|(tree, role)| ProbeSource::Tree(TreeSource::open(tree, role, a, window))));
+        let trees = (0..ahead.trees.len()).map(|number| TreeSource::open(ahead, number, a, window));
+        sources.extend(trees.map(ProbeSource::Tree));
         sources
     }
 }

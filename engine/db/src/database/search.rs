@@ -9,6 +9,8 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use super::Db;
+use super::entity_scans::scan_entities;
+use super::filtered_scan::to_the_end;
 use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory};
 use crate::datoms::compact_sort::CompactSort;
@@ -16,10 +18,11 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Range};
 use crate::datoms::value::ValueRef;
 use crate::reads::Region;
+use crate::segment::attempt::{attempt_has_missed, attempted, overlapped};
 use crate::segment::word_tree::{Run, StoredRun, WordTree};
-use crate::text::Search;
 use crate::text::candidates::{Candidate, Candidates};
 use crate::text::index::{Inverted, fingerprint};
+use crate::text::{Search, Term};
 use ranking::Ranking;
 
 /// Without statistics, one text in this many is assumed to contain a term.
@@ -107,28 +110,21 @@ impl Db {
         })
     }
 
-    /// Adds to `texts` the estimated number of strings of `a` with each term of `search`. Returns the number of all strings.
-    fn estimate_terms(&self, a: AttrId, search: &Search, texts: &mut [u64]) -> Result<u64> {
+    /// The number of strings of `a`, and the estimated number with each term of `search`.
+    fn estimate_terms(&self, a: AttrId, search: &Search) -> Result<(u64, Vec<u64>)> {
         let datoms = self.count(&Range::attr(a))?;
         let runs = if self.is_restricted() { None } else { self.word_runs(a)? }.unwrap_or_default();
         let runs: Vec<_> =
             runs.into_iter().filter(|run| !run.is_past).filter_map(|run| self.stored_run(run)).collect();
         let indexed: u64 = runs.iter().map(|run| u64::from(run.len())).sum();
-        for (term, texts) in search.terms.iter().zip(texts) {
+        let of_term = |term: &&Term| {
             if term.prefix().is_some() {
-                *texts += datoms / TEXTS_PER_MATCH;
-                continue;
+                return Ok(datoms / TEXTS_PER_MATCH);
             }
-            *texts += datoms.saturating_sub(indexed) / TEXTS_PER_MATCH;
-            for run in &runs {
-                // A posting takes one to three bytes.
-                run.each_list(Some(term), &mut |_, postings| {
-                    *texts += postings.len().div_ceil(2) as u64;
-                    Ok(())
-                })?;
-            }
-        }
-        Ok(datoms)
+            let stored: Result<u64> = overlapped(&runs, |run| estimate_postings(run, term)).sum();
+            Ok(stored? + datoms.saturating_sub(indexed) / TEXTS_PER_MATCH)
+        };
+        Ok((datoms, overlapped(&search.terms, of_term).collect::<Result<_>>()?))
     }
 
     /// The runs that have the strings of `a` up to the root; `None` if it has to be scanned.
@@ -149,12 +145,14 @@ impl Db {
     /// Visits the visible strings of `entities`, which ascend.
     fn each_text(&self, a: AttrId, entities: &[u64], visit: &mut TextVisitor<'_>) -> Result<()> {
         if self.view().history {
-            return entities.iter().try_for_each(|e| {
-                self.each_text_in(&Range::entity_attr(EntityId(*e), a), &|_, _| Ok(()), visit)
+            return scan_entities(self, entities, Some(a), Columns::ALL, |_, batch| {
+                each_text_of(batch, visit).map(|()| true)
             });
         }
-        for entities in entities.chunks(BATCH_ROWS) {
-            let probe = self.probe_entities(a, entities, true)?;
+        let probes =
+            overlapped(entities.chunks(BATCH_ROWS), |entities| self.probe_entities(a, entities, true));
+        for (entities, probe) in entities.chunks(BATCH_ROWS).zip(probes) {
+            let probe = probe?;
             for (row, input) in probe.input.iter().enumerate() {
                 if let ValueRef::String(text) = probe.v.get(row) {
                     visit(entities[*input as usize], text, probe.t[row], true)?;
@@ -163,20 +161,25 @@ impl Db {
         }
         Ok(())
     }
+}
 
-    fn each_text_in(&self, range: &Range, progress: Progress<'_>, visit: &mut TextVisitor<'_>) -> Result<()> {
-        let ty = range.attribute().and_then(|a| self.sources.value_type(a));
-        let (mut scan, mut batch) = (self.scan(range, Columns::ALL), Batch::new(ty));
-        while scan.next(&mut batch)? {
-            progress(0, 0)?;
-            for row in 0..batch.rows {
-                if let ValueRef::String(text) = batch.v.get(row) {
-                    visit(batch.e[row], text, batch.t[row], batch.added[row])?;
-                }
-            }
+fn each_text_of(batch: &Batch, visit: &mut TextVisitor<'_>) -> Result<()> {
+    for row in 0..batch.rows {
+        if let ValueRef::String(text) = batch.v.get(row) {
+            visit(batch.e[row], text, batch.t[row], batch.added[row])?;
         }
-        Ok(())
     }
+    Ok(())
+}
+
+fn estimate_postings(run: &StoredRun<'_>, term: &Term) -> Result<u64> {
+    let mut count = 0;
+    run.each_list(Some(term), &mut |_, postings| {
+        // A posting takes one to three bytes.
+        count += postings.len().div_ceil(2) as u64;
+        Ok(())
+    })?;
+    Ok(count)
 }
 
 impl SearchScope {
@@ -219,7 +222,10 @@ impl SearchScope {
         // A filter records its own reads through the value that it filters, and can fail on any datom.
         let reader = Db { recorder: db.recorder.clone().filter(|_| db.is_filtered()), ..db.clone() };
         let (search, mut all) = (&search, Candidates::default());
-        for (&(a, _), field) in self.attributes.iter().zip(0..) {
+        let stored = overlapped(&self.attributes, |(a, _)| {
+            attempted(|| Searcher { db: &reader, a: *a, search, progress }.find_stored())
+        });
+        for ((&(a, _), field), stored) in self.attributes.iter().zip(0..).zip(stored) {
             if let Some(recorder) = &db.recorder {
                 match search.keys() {
                     Some(keys) => recorder.words(a, &keys),
@@ -229,8 +235,8 @@ impl SearchScope {
             let held = all.bytes();
             let searcher =
                 Searcher { db: &reader, a, search, progress: &|rows, bytes| progress(rows, held + bytes) };
-            let found = match db.word_runs(a)? {
-                Some(runs) => searcher.look_up(&runs)?,
+            let found = match stored? {
+                Some(stored) => searcher.look_up(stored)?,
                 None => searcher.scan()?,
             };
             if field == 0 { all = found } else { all.append(&found, field) }
@@ -281,8 +287,10 @@ impl SearchScope {
     /// If the store fails.
     pub fn estimate(&self, db: &Db, search: &Search) -> Result<u64> {
         let (mut texts, mut datoms) = (vec![0; search.terms.len()], 0);
-        for (a, _) in &self.attributes {
-            datoms += db.estimate_terms(*a, search, &mut texts)?;
+        for estimates in overlapped(&self.attributes, |(a, _)| db.estimate_terms(*a, search)) {
+            let (all, by_term) = estimates?;
+            datoms += all;
+            texts.iter_mut().zip(by_term).for_each(|(sum, texts)| *sum += texts);
         }
         Ok(search.estimate(&texts).min(datoms))
     }
@@ -330,19 +338,39 @@ struct Searcher<'s> {
 impl Searcher<'_> {
     /// The visible candidates by entity, from the strings themselves.
     fn scan(&self) -> Result<Candidates> {
-        let mut found = Candidates::default();
-        self.db.each_text_in(&Range::attr(self.a), self.progress, &mut |e, text, t, added| {
-            found.consider(self.search, e, text, t, added);
-            (self.progress)(cost(text), found.bytes())
-        })?;
+        let (mut found, mut batch) = (Candidates::default(), Batch::new(self.db.sources.value_type(self.a)));
+        let mut scan = to_the_end(self.db.scan(&Range::attr(self.a), Columns::ALL));
+        while scan.next(&mut batch)? {
+            (self.progress)(0, 0)?;
+            each_text_of(&batch, &mut |e, text, t, added| {
+                found.consider(self.search, e, text, t, added);
+                (self.progress)(cost(text), found.bytes())
+            })?;
+        }
         Ok(found)
     }
 
-    /// The visible candidates by entity, from `runs` and the indexes of novelty.
-    fn look_up(&self, runs: &[Run]) -> Result<Candidates> {
-        let (db, window, mut all) = (self.db, self.db.sources.window(), Candidates::default());
+    /// The candidates in each stored run, including hidden ones; `None` if the attribute has to be scanned.
+    fn find_stored(&self) -> Result<Option<Vec<Candidates>>> {
+        let (db, window) = (self.db, self.db.sources.window());
+        let Some(runs) = db.word_runs(self.a)? else { return Ok(None) };
         let reads_past =
             window.history || db.base().is_some_and(|base| window.hi.min(window.stored) < base.t().0);
+        let runs = runs.iter().filter(|run| reads_past || !run.is_past).filter_map(|run| db.stored_run(*run));
+        let find = |run: &StoredRun<'_>| {
+            let found = Candidates::find(self.search, run, &|| (self.progress)(0, 0));
+            if attempt_has_missed() {
+                // This starts the fetches for the remaining terms.
+                self.search.terms.iter().for_each(|term| drop(run.each_list(Some(term), &mut |_, _| Ok(()))));
+            }
+            found
+        };
+        overlapped(runs, find).collect::<Result<_>>().map(Some)
+    }
+
+    /// The visible candidates by entity, from the `stored` ones and the indexes of novelty.
+    fn look_up(&self, stored: Vec<Candidates>) -> Result<Candidates> {
+        let (db, window, mut all) = (self.db, self.db.sources.window(), Candidates::default());
         let mut add = |mut found: Candidates, upto: u64| {
             found.list.retain(|candidate| candidate.document.t <= upto);
             self.drop_hidden(&mut found.list)?;
@@ -350,10 +378,7 @@ impl Searcher<'_> {
             (self.progress)(0, all.bytes())
         };
         let check = || (self.progress)(0, 0);
-        for run in runs.iter().filter(|run| reads_past || !run.is_past).filter_map(|run| db.stored_run(*run))
-        {
-            add(Candidates::find(self.search, &run, &check)?, window.stored)?;
-        }
+        stored.into_iter().try_for_each(|found| add(found, window.stored))?;
         // The first layer has only the built-in attributes.
         for held in db.sources.layers.iter().skip(1).filter(|held| held.end > 0) {
             // Waiting for memory or for a core must not hold the lock of the index.

@@ -215,9 +215,7 @@ impl Db {
         let all: Vec<_> = trees.flat_map(|tree| tree.leaf_range(&range).map(move |at| (tree, at))).collect();
         let picks = all.len().min(SAMPLED_LEAVES);
         let picked = (0..picks).map(|i| all[(2 * i + 1) * all.len() / (2 * picks)]);
-        for (tree, at) in picked.clone().skip(1).filter(|(tree, at)| !tree.is_remade(*at)) {
-            tree.prefetch(at..at + 1);
-        }
+        let _fetches: Vec<_> = picked.clone().map(|(tree, at)| tree.start_fetch(at)).collect();
         let leaves = picked.map(|(tree, at)| tree.leaf(at)).collect::<Result<Vec<_>>>()?;
         let rows: usize = leaves.iter().map(|leaf| leaf.attr_rows(a).len()).sum();
         let count = count.min(rows);

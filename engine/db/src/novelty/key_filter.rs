@@ -2,12 +2,15 @@
 //!
 //! The key is the entity in EAVT, the attribute and entity in AEVT, and the attribute and value in AVET. The filter of
 //! a long run takes one to two bytes per event, and wrongly passes a few percent of absent keys at most.
+//! A smaller filter lets a lookup skip a whole layer that lacks its attribute.
 
 use std::hash::Hasher;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustc_hash::FxHasher;
 
 use super::event::{Event, SeekKey};
+use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::split_mix::STEP;
 use crate::datoms::value::ValueRef;
@@ -27,6 +30,31 @@ pub(crate) struct KeyFilter {
 /// The hash of a key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyHash(u64);
+
+/// A set of attributes, with false positives among ids that differ by a multiple of 512.
+#[derive(Debug, Default)]
+pub(crate) struct AttributeFilter([AtomicU64; 8]);
+
+impl AttributeFilter {
+    #[inline]
+    pub(super) fn insert(&self, a: AttrId) {
+        if !self.may_contain(a) {
+            let (word, bit) = self.place(a);
+            word.fetch_or(bit, Ordering::Release);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn may_contain(&self, a: AttrId) -> bool {
+        let (word, bit) = self.place(a);
+        word.load(Ordering::Acquire) & bit != 0
+    }
+
+    #[inline]
+    fn place(&self, a: AttrId) -> (&AtomicU64, u64) {
+        (&self.0[(a.0 / u64::BITS) as usize % self.0.len()], 1 << (a.0 % u64::BITS))
+    }
+}
 
 impl KeyFilter {
     /// An empty filter for the keys of this many events.

@@ -13,6 +13,7 @@ use rustc_hash::FxHashMap;
 use super::Events;
 use super::event::{Event, EventFlags};
 use super::fold_cache::FoldCache;
+use super::key_filter::AttributeFilter;
 use super::maintainer::Maintainer;
 use super::newest::ReplacedValues;
 use super::sorted::{LayerIndex, SortedRuns, Tuning};
@@ -57,6 +58,8 @@ pub(crate) struct Layer {
     published: AtomicU32,
     /// the [`attribute_bit`]s of the events that close an interval whose history is not kept
     unkept: AtomicU64,
+    /// the attributes of its events
+    pub(crate) attributes: AttributeFilter,
     newest: ReplacedValues,
     sorted: [LayerIndex; 3],
     pub(crate) folds: FoldCache,
@@ -75,6 +78,7 @@ impl Layer {
             tip: Mutex::new(t_offset),
             published: AtomicU32::new(0),
             unkept: AtomicU64::new(0),
+            attributes: AttributeFilter::default(),
             newest: ReplacedValues::default(),
             sorted: Index::ALL.map(|index| LayerIndex::new(index, tuning)),
             folds: FoldCache::default(),
@@ -87,6 +91,7 @@ impl Layer {
     pub(crate) fn of_datoms(datoms: &[Datom], flags: impl Fn(&Datom) -> EventFlags) -> Layer {
         let layer = Layer::new(0, Tuning::default());
         for datom in datoms {
+            layer.attributes.insert(datom.a);
             layer.events.push(Event::new(datom, 0, flags(datom)));
         }
         layer.published.store(datoms.len() as u32, Ordering::Release);
@@ -115,6 +120,7 @@ impl Layer {
             if flags.unkept {
                 self.unkept.fetch_or(attribute_bit(datom.a), Ordering::Release);
             }
+            self.attributes.insert(datom.a);
             self.events.push(Event::new(datom, t, flags));
         }
         self.newest.follow(&body.datoms, start, |datom| flags(datom).one);
@@ -145,7 +151,10 @@ impl Layer {
             if sorted.unsorted(end) > self.tuning.tail / UNSORTED_PER_TAIL {
                 // In two steps, so that readers have nothing to sort meanwhile, which would discard this work.
                 self.extend(sorted, start);
-                self.extend(sorted, end);
+                // A point read searches a few unsorted events without sorting them.
+                if (end - start) as usize > self.tuning.tail / SEARCHED_PER_TAIL {
+                    self.extend(sorted, end);
+                }
                 self.limit_runs(sorted);
             }
         }

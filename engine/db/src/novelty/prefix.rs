@@ -1,6 +1,17 @@
 //! The first 64 bits of a value in index order. A prefix is not conclusive, but avoids most full comparisons.
 
+use crate::datoms::order::Index;
 use crate::datoms::value::{ValueRef, ValueType};
+
+/// The leading components of a datom as two integers, whose order is consistent with that of `index`.
+#[inline]
+pub(crate) fn datom_prefix<'v>(index: Index, e: u64, a: u32, v: impl FnOnce() -> ValueRef<'v>) -> (u64, u64) {
+    match index {
+        Index::Eavt => (e, a.into()),
+        Index::Aevt => (a.into(), e),
+        Index::Avet => (a.into(), order_prefix(&v())),
+    }
+}
 
 /// An order-preserving prefix: `x < y` in index order implies `order_prefix(x) <= order_prefix(y)`, and identical
 /// values have the same prefix. Four bits of type rank, then the leading 60 bits of the value.

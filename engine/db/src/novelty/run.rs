@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::event::{Event, SeekKey};
 use super::key_filter::{KeyFilter, KeyHash};
-use super::prefix::order_prefix;
+use super::prefix::{datom_prefix, order_prefix};
 use super::run_columns::lines_of;
 use super::{Events, Layer};
 use crate::attribute_columns::{AttributeColumns, LayerWindow, VisibleRows};
@@ -310,14 +310,8 @@ pub(crate) fn whole_order(index: Index, x: &Event, y: &Event) -> Ordering {
     x.cmp_eav(y, index).then_with(|| x.cmp_within(y))
 }
 
-/// The leading components as two integers, whose order is consistent with index order.
 fn fence(index: Index, event: &Event) -> (u64, u64) {
-    let (e, a) = (event.e, u64::from(event.a()));
-    match index {
-        Index::Eavt => (e, a),
-        Index::Aevt => (a, e),
-        Index::Avet => (a, order_prefix(&event.v())),
-    }
+    datom_prefix(index, event.e, event.a(), || event.v())
 }
 
 impl AttributeRows {

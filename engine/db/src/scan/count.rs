@@ -13,6 +13,7 @@ use crate::datoms::id::T;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::novelty::SortedRun;
+use crate::segment::attempt::overlapped;
 use crate::sources::Sources;
 use trees::LevelTree;
 
@@ -65,11 +66,17 @@ impl Sources {
         // Oldest level first: a level can retract at most the facts in the levels below it.
         let (mut live, mut older) = (0, T(0));
         if let Some(base) = self.base() {
-            for (tree, role) in self.trees(range.index, &present).into_iter().rev() {
-                let rows =
-                    in_tree(&LevelTree { tree, role, stats: &base.stats, older, history }, &range)? as i64;
+            let trees = self.trees(range.index, &present).into_iter().rev().map(|(tree, role)| {
+                let level = LevelTree { tree, role, stats: &base.stats, older, history };
                 if role == TreeRole::Current {
-                    (live, older) = (live + rows, older.max(tree.span().added_max));
+                    older = older.max(tree.span().added_max);
+                }
+                level
+            });
+            for counted in overlapped(trees, |tree| Ok((tree.role, in_tree(tree, &range)? as i64))) {
+                let (role, rows) = counted?;
+                if role == TreeRole::Current {
+                    live += rows;
                 } else if history {
                     net += 2 * rows;
                 } else {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::ranges_ahead::RangesAhead;
 use super::run_cursor::RunCursor;
 use super::transaction_table::{TableColumn, may_hold};
 use super::{ViewScan, fill};
@@ -17,11 +18,9 @@ use crate::datoms::id::{AttrId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch, Range};
 use crate::novelty::SortedRun;
-use crate::segment::{Leaf, Tree};
+use crate::segment::{Leaf, ReadAhead, Tree};
 use crate::sources::Sources;
 
-/// The number of leaves that are prefetched.
-const PREFETCH_LEAVES: usize = 8;
 /// A batch ends after this many pieces, even if it is empty, so that the reader can stop.
 const MAX_PIECES: usize = 1024;
 
@@ -31,7 +30,12 @@ pub(crate) struct EventScan<'a> {
     columns: Columns,
     /// if set, rows of the other kind may be skipped
     added: Option<bool>,
+    /// the reader reads to the end
+    pub(crate) is_complete: bool,
     ranges: std::vec::IntoIter<Range>,
+    /// the number of ranges that have been opened
+    opened: usize,
+    ahead: RangesAhead<'a>,
     /// the range that is being read
     range: Range,
     window: Window,
@@ -44,6 +48,7 @@ enum Part<'a> {
     Leaves {
         tree: &'a Tree,
         leaves: Rows<usize>,
+        ahead: ReadAhead,
         older: T,
     },
     Leaf {
@@ -88,7 +93,18 @@ impl<'a> EventScan<'a> {
         columns: Columns,
     ) -> Self {
         let (range, window, parts) = (Range::all(Index::Eavt), sources.window(), SmallVec::new());
-        EventScan { sources, columns, added, ranges: ranges.into_iter(), range, window, parts }
+        EventScan {
+            sources,
+            columns,
+            added,
+            is_complete: false,
+            ranges: ranges.into_iter(),
+            opened: 0,
+            ahead: RangesAhead::new(sources),
+            range,
+            window,
+            parts,
+        }
     }
 
     /// Refills `batch`, which may stay empty; false at the end.
@@ -104,7 +120,10 @@ impl<'a> EventScan<'a> {
                 },
                 Some(_) => self.read_piece(batch)?,
                 None => match self.ranges.next() {
-                    Some(range) => self.open(range),
+                    Some(range) => {
+                        self.open(range);
+                        self.read_ahead();
+                    }
                     None => return Ok(batch.rows > 0),
                 },
             }
@@ -112,14 +131,21 @@ impl<'a> EventScan<'a> {
         Ok(true)
     }
 
-    fn open(&mut self, mut range: Range) {
-        let sources = self.sources;
-        let a =
-            range.attribute().filter(|_| range.index != Index::Eavt || range.entity_of_bounds().is_some());
-        // There, the values of one attribute are contiguous.
-        if a.is_some() && range.index == Index::Eavt {
-            range.index = Index::Aevt;
+    /// Fetches the leaves of the next ranges together with those of the one that has just been opened.
+    fn read_ahead(&mut self) {
+        self.opened += 1;
+        if self.is_complete {
+            let ranges = self.ranges.as_slice().iter().map(|range| by_attribute(range.clone()).0);
+            self.ahead.advance_where(
+                self.opened - 1,
+                || (self.opened..).zip(ranges),
+                |tree, _, at, window| with_events(tree, at, window, self.added).is_some(),
+            );
         }
+    }
+
+    fn open(&mut self, range: Range) {
+        let (sources, (range, a)) = (self.sources, by_attribute(range));
         let window = sources.window_of(a);
         let is_sorted_on_read = range.index == Index::Avet && !a.is_some_and(|a| sources.avet_is_whole(a));
         let is_in_table =
@@ -135,10 +161,15 @@ impl<'a> EventScan<'a> {
         }
         if is_merged {
             self.parts.clear();
-            return self.parts.push(Part::Merged(Box::new(ViewScan::new(sources, &range, self.columns))));
+            let mut scan = Box::new(ViewScan::new(sources, &range, self.columns));
+            scan.hints.is_complete = self.is_complete;
+            return self.parts.push(Part::Merged(scan));
         }
         for (tree, older) in sources.trees_with_older(range.index, &window) {
-            self.parts.push(Part::Leaves { tree, leaves: tree.leaf_range(&range), older });
+            let leaves = tree.leaf_range(&range);
+            let mut ahead = ReadAhead::new(self.is_complete, leaves.start);
+            tree.read_ahead(&mut ahead, leaves.clone(), |at| with_events(tree, at, &window, self.added));
+            self.parts.push(Part::Leaves { tree, leaves, ahead, older });
         }
         (self.range, self.window) = (range, window);
     }
@@ -148,18 +179,11 @@ impl<'a> EventScan<'a> {
         let (window, kind, room) = (self.window, self.added, BATCH_ROWS - batch.rows);
         let is_wanted = |t: u64, added: bool| window.shows(t) && kind != Some(!added);
         match self.parts.last_mut() {
-            Some(Part::Leaves { tree, leaves, older }) if leaves.start < leaves.end => {
-                let at = leaves.start;
-                leaves.start += 1;
-                let span = tree.entries()[at].span;
-                let overlaps = |least: T, most: T| least.0 <= window.hi && window.lo <= most.0;
-                let asserts = kind != Some(false) && overlaps(span.added_min, span.added_max);
-                let retracts = kind != Some(true) && span.ended_max.0 > 0;
-                if asserts || (retracts && overlaps(span.ended_min, span.ended_max)) {
-                    if at % PREFETCH_LEAVES == 0 && leaves.start < leaves.end {
-                        tree.prefetch(leaves.start..leaves.end.min(leaves.start + PREFETCH_LEAVES));
-                    }
-                    let (leaf, older) = (tree.leaf(at)?, *older);
+            Some(Part::Leaves { tree, leaves, ahead, older }) if leaves.start < leaves.end => {
+                let (steps, position) = (leaves.clone(), |at| with_events(tree, at, &window, kind));
+                if let Some(at) = leaves.next().and_then(position) {
+                    let (leaf, older) =
+                        (tree.leaf_after(at, || tree.read_ahead(ahead, steps, position))?, *older);
                     self.parts.push(Part::Leaf { rows: leaf.rows(&self.range), leaf, older });
                 }
             }
@@ -186,4 +210,22 @@ impl<'a> EventScan<'a> {
         }
         Ok(())
     }
+}
+
+/// `range` and its attribute. If it has one, it moves from EAVT to AEVT, where the values of an attribute are contiguous.
+fn by_attribute(mut range: Range) -> (Range, Option<AttrId>) {
+    let a = range.attribute().filter(|_| range.index != Index::Eavt || range.entity_of_bounds().is_some());
+    if a.is_some() && range.index == Index::Eavt {
+        range.index = Index::Aevt;
+    }
+    (range, a)
+}
+
+/// Leaf `at`, if it may have events in `window`. With `added`, only those of that kind count.
+fn with_events(tree: &Tree, at: usize, window: &Window, added: Option<bool>) -> Option<usize> {
+    let span = tree.entries()[at].span;
+    let overlaps = |least: T, most: T| least.0 <= window.hi && window.lo <= most.0;
+    let asserts = added != Some(false) && overlaps(span.added_min, span.added_max);
+    let retracts = added != Some(true) && span.ended_max.0 > 0;
+    (asserts || (retracts && overlaps(span.ended_min, span.ended_max))).then_some(at)
 }

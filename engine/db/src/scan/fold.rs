@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::transaction_table::TableColumn;
+use super::tree::ScanHints;
 use super::{every_source, fill, from_fold, scanned_attribute};
 use crate::Result;
 use crate::attribute_columns::{AttributeColumns, AttributeValues, LayerWindow, Window};
@@ -21,6 +22,7 @@ use crate::datoms::range::{Columns, PackedBatch, Range};
 use crate::novelty::SortedRun;
 use crate::novelty::fold_cache::{Built, Fold, FoldEntry, FoldKey};
 use crate::novelty::fold_changes::FoldChanges;
+use crate::segment::attempt::attempt_has_missed;
 use crate::sources::Sources;
 
 /// An attribute with more rows is not folded: the reader that builds the fold would wait too long.
@@ -115,6 +117,9 @@ impl Sources {
             Some(Some(_)) => heat / PATCHED_DELAY,
         };
         if entry.worth.load(Ordering::Relaxed) == 0 {
+            if attempt_has_missed() {
+                return false;
+            }
             entry.worth.store(self.worth_folding(index, a, window), Ordering::Relaxed);
         }
         heat >= entry.worth.load(Ordering::Relaxed)
@@ -175,7 +180,7 @@ impl Sources {
         let attribute = scanned_attribute(self, &range, window);
         let mut rows = match attribute.zip(self.usable_fold(entry, window)) {
             Some((attribute, usable)) => from_fold(self, &range, attribute, usable),
-            None => every_source(self, &range, attribute, window, None)?,
+            None => every_source(self, &range, attribute, window, ScanHints::COMPLETE)?,
         };
         let (mut e, mut v, mut t) = (Vec::new(), PackedColumn::of(ty), Vec::new());
         let (mut batch, mut bytes) = (PackedBatch::of_type(ty), 0);

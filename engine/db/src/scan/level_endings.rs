@@ -6,7 +6,7 @@ use crate::Result;
 use crate::attribute_columns::{EndedFacts, RowOrder, RowPlace};
 use crate::datoms::range::{PackedBatch, Range};
 use crate::datoms::value::ValueType;
-use crate::segment::Tree;
+use crate::segment::{ReadAhead, Tree};
 
 /// Facts that every source has passed are dropped once there are this many.
 const MOST_PASSED: usize = 1 << 16;
@@ -17,6 +17,7 @@ pub(crate) struct LevelEndings {
     range: Range,
     /// leaves not yet read
     leaves: Rows<usize>,
+    ahead: ReadAhead,
     /// only facts retracted at or before this t count
     hi: u64,
     ty: Option<ValueType>,
@@ -32,10 +33,11 @@ impl LevelEndings {
         hi: u64,
         ty: Option<ValueType>,
         sources: usize,
+        is_complete: bool,
     ) -> LevelEndings {
         let (leaves, next) = (tree.leaf_range(range), vec![0; sources]);
-        let (tree, range) = (tree.clone(), range.clone());
-        LevelEndings { tree, range, leaves, hi, ty, read: EndedFacts::new(ty), next }
+        let (tree, range, ahead) = (tree.clone(), range.clone(), ReadAhead::new(is_complete, leaves.start));
+        LevelEndings { tree, range, leaves, ahead, hi, ty, read: EndedFacts::new(ty), next }
     }
 
     /// Removes the rows that this level retracts from the next batch of `source`.
@@ -63,7 +65,7 @@ impl LevelEndings {
 
     fn read_leaf(&mut self) -> Result<()> {
         let Some(at) = self.leaves.next() else { return Ok(()) };
-        let leaf = self.tree.leaf(at)?;
+        let leaf = self.tree.next_leaf(&mut self.ahead, at..self.leaves.end)?;
         for row in leaf.rows(&self.range) {
             let ended = leaf.ended(row).filter(|ended| ended.0 <= self.hi);
             ended

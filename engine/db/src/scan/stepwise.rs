@@ -10,11 +10,12 @@ use std::ops::Bound;
 
 use smallvec::{SmallVec, smallvec};
 
+use super::tree::ScanHints;
 use super::{RangePart, ViewScan, avet_parts};
 use crate::Result;
 use crate::datoms::order::Index;
 use crate::datoms::range::{BATCH_ROWS, Columns, Direction, PackedBatch, Range};
-use crate::segment::zone::Zone;
+use crate::segment::ReadAhead;
 use crate::sources::Sources;
 
 /// Each piece is this many times as large as the previous one.
@@ -31,8 +32,9 @@ pub(crate) struct StepwiseScan<'a> {
     sources: &'a Sources,
     columns: Columns,
     direction: Direction,
-    /// the values that the reader needs; others may be skipped
-    pub(crate) wanted: Option<Zone>,
+    pub(crate) hints: ScanHints,
+    /// for each tree; the scan of a piece reads ahead only within that piece
+    ahead: Vec<ReadAhead>,
     /// the unread parts of the range; the last is read next
     parts: SmallVec<[RangePart; 1]>,
     /// the number of rows that each source may contribute to the next piece
@@ -59,8 +61,8 @@ impl<'a> StepwiseScan<'a> {
             parts.reverse();
         }
         let piece_rows = first_rows.clamp(MIN_PIECE_ROWS, BATCH_ROWS);
-        let (wanted, open, buffered) = (None, None, Vec::new());
-        StepwiseScan { sources, columns, direction, wanted, parts, piece_rows, open, buffered }
+        let (hints, ahead, open, buffered) = Default::default();
+        StepwiseScan { sources, columns, direction, hints, ahead, parts, piece_rows, open, buffered }
     }
 
     /// Refills `batch` (cleared first) with at least one row; false at the end.
@@ -114,7 +116,7 @@ impl<'a> StepwiseScan<'a> {
             Some(RangePart::ByValue(_, range)) => range,
         };
         let mut scan = ViewScan::new(self.sources, &piece, self.columns);
-        scan.wanted = self.wanted;
+        scan.hints = self.hints;
         Ok(Some(scan))
     }
 
@@ -125,7 +127,8 @@ impl<'a> StepwiseScan<'a> {
             return Ok(range);
         }
         self.piece_rows = MAX_PIECE_ROWS.min(rows * GROWTH);
-        let Some(key) = cuts::nearest(self.sources, &range, self.direction, rows)? else { return Ok(range) };
+        let cut = cuts::nearest(self.sources, &range, self.direction, rows, &mut self.ahead)?;
+        let Some(key) = cut else { return Ok(range) };
         let Range { index, start, end } = range;
         let (included, excluded) = (Bound::Included(key.clone()), Bound::Excluded(key));
         let (piece, rest) = match self.direction {

@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::fill;
+use super::tree::ScanHints;
 use crate::Result;
 use crate::attribute_columns::Window;
 use crate::datoms::datom::DatomRef;
@@ -15,6 +16,7 @@ use crate::datoms::range::{Columns, Key, PackedBatch, Range};
 use crate::datoms::value::ValueRef;
 use crate::novelty::{LayerView, SeekKey};
 use crate::schema::bootstrap::attr;
+use crate::segment::ReadAhead;
 use crate::segment::log_leaf::LogLeaf;
 use crate::segment::log_tree::{LogTree, first_instant, first_t};
 use crate::sources::Sources;
@@ -49,6 +51,10 @@ pub(crate) struct TableCursor {
     log: Option<LogTree>,
     /// the most recently read log leaf
     leaf: Option<Arc<LogLeaf>>,
+    /// for a scan, over the leaves of the log
+    ahead: Option<ReadAhead>,
+    /// for [`TableCursor::find`], over its entities
+    lookups: ReadAhead,
     index: Index,
     column: TableColumn,
     at: u64,
@@ -75,6 +81,8 @@ impl TableCursor {
             layers: sources.layers.to_vec(),
             log: sources.base().map(|base| base.log.clone()),
             leaf: None,
+            ahead: None,
+            lookups: ReadAhead::complete(),
             index: range.index,
             column,
             at: first,
@@ -93,6 +101,12 @@ impl TableCursor {
         };
         (cursor.at, cursor.end) = (at, end);
         Ok((cursor.at < cursor.end).then_some(cursor))
+    }
+
+    /// For a scan, which reads the rows in order.
+    pub(crate) fn hinted(self, hints: ScanHints) -> TableCursor {
+        let ahead = self.log.as_ref().map(|log| ReadAhead::new(hints.is_complete, log.position(T(self.at))));
+        TableCursor { ahead, ..self }
     }
 
     /// An upper bound on the number of rows.
@@ -148,9 +162,20 @@ impl TableCursor {
         (low.clamp(self.at, self.end), high.clamp(self.at, self.end))
     }
 
-    /// The value of transaction `t`, if it is one of the rows. Consecutive calls share their log leaf.
-    pub(crate) fn find(&mut self, t: T) -> Result<Option<ValueRef<'static>>> {
-        if (self.at..self.end).contains(&t.0) { self.value_at(t.0) } else { Ok(None) }
+    /// The value of `entities[i]`, if that is the transaction of one of the rows. The entities must be ascending, and
+    /// are expected to be looked up in turn.
+    pub(crate) fn find(&mut self, entities: &[u64], i: usize) -> Result<Option<ValueRef<'static>>> {
+        let rows = self.at..self.end;
+        let t_of = |i: usize| EntityId(entities[i]).as_t().filter(|t| rows.contains(&t.0));
+        let Some(t) = t_of(i) else { return Ok(None) };
+        if let Some(log) = self.log.as_ref().filter(|log| t < log.end())
+            && self.leaf.as_ref().is_none_or(|leaf| leaf.row_of(t).is_none())
+        {
+            let leaf = |i: usize| t_of(i).filter(|t| *t < log.end()).map(|t| log.position(t));
+            let first_in_leaf = |step| leaf(step).filter(|at| step == i || leaf(step - 1) != Some(*at));
+            log.read_ahead(&mut self.lookups, i..entities.len(), first_in_leaf);
+        }
+        self.value_at(t.0)
     }
 
     fn value_at(&mut self, t: u64) -> Result<Option<ValueRef<'static>>> {
@@ -175,7 +200,11 @@ impl TableCursor {
     fn leaf_of(&mut self, t: u64) -> Result<Option<&LogLeaf>> {
         if self.leaf.as_ref().is_none_or(|leaf| leaf.row_of(T(t)).is_none()) {
             let Some(log) = &self.log else { return Ok(None) };
-            self.leaf = log.row(T(t))?.map(|(leaf, _)| leaf);
+            let row = match &mut self.ahead {
+                Some(ahead) => log.next_row(ahead, T(t), T(self.end - 1))?,
+                None => log.row(T(t))?,
+            };
+            self.leaf = row.map(|(leaf, _)| leaf);
         }
         Ok(self.leaf.as_deref())
     }

@@ -16,7 +16,7 @@ use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch, Range};
 use crate::datoms::value::{Value, ValueType};
 use crate::segment::selection::Selection;
 use crate::segment::zone::Zone;
-use crate::segment::{Leaf, Span, Tree};
+use crate::segment::{Leaf, ReadAhead, Span, Tree};
 
 /// The role of a tree's rows in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,16 +29,29 @@ pub(crate) enum TreeRole {
     Closing,
 }
 
+/// What a scan knows about its reader.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ScanHints {
+    /// the values that it needs; others may be skipped
+    pub(crate) wanted: Option<Zone>,
+    /// it reads to the end
+    pub(crate) is_complete: bool,
+}
+
+impl ScanHints {
+    pub(crate) const COMPLETE: ScanHints = ScanHints { wanted: None, is_complete: true };
+}
+
 /// A part of a tree.
 pub(crate) struct TreeCursor {
     tree: Tree,
     role: TreeRole,
     window: Window,
     range: Range,
-    /// the values that the reader needs
-    wanted: Option<Zone>,
+    hints: ScanHints,
     /// leaves not yet read
     leaves: Rows<usize>,
+    ahead: ReadAhead,
     /// the loaded rows of the range, head first; no part is empty
     parts: SmallVec<[LeafRows; 1]>,
 }
@@ -63,8 +76,6 @@ impl LeafRows {
 
 /// Up to this many rows are tested for visibility individually instead of by column.
 const FEW_ROWS: usize = 8;
-/// The number of leaves that a scan prefetches.
-const PREFETCH_LEAVES: usize = 8;
 
 impl TreeCursor {
     pub(crate) fn open(
@@ -72,7 +83,7 @@ impl TreeCursor {
         role: TreeRole,
         window: &Window,
         range: &Range,
-        wanted: Option<Zone>,
+        hints: ScanHints,
     ) -> Option<TreeCursor> {
         let leaves = tree.leaf_range(range);
         (!leaves.is_empty()).then(|| TreeCursor {
@@ -80,7 +91,8 @@ impl TreeCursor {
             role,
             window: *window,
             range: range.clone(),
-            wanted,
+            hints,
+            ahead: ReadAhead::new(hints.is_complete, leaves.start),
             leaves,
             parts: SmallVec::new(),
         })
@@ -92,7 +104,7 @@ impl TreeCursor {
         let ends = self.role == TreeRole::Closing;
         ends.then(|| {
             self.role = TreeRole::History;
-            LevelEndings::new(&self.tree, &self.range, self.window.hi, ty, sources)
+            LevelEndings::new(&self.tree, &self.range, self.window.hi, ty, sources, self.hints.is_complete)
         })
     }
 
@@ -102,7 +114,7 @@ impl TreeCursor {
 
     /// True if invisible rows cannot affect visible ones, and so may be skipped.
     fn skips(&self) -> bool {
-        !self.window.history && !self.window.careful && self.role != TreeRole::Closing
+        skips(self.role, &self.window)
     }
 
     pub(crate) fn load(&mut self) -> Result<()> {
@@ -139,23 +151,32 @@ impl TreeCursor {
         last.leaf.cmp_row(last.rows.end - 1, &head).is_eq()
     }
 
+    /// Starts to fetch the leaves that it reads first, so that they arrive together with those of other trees.
+    pub(crate) fn read_ahead(&mut self) {
+        let mut ahead = std::mem::take(&mut self.ahead);
+        self.tree.read_ahead(&mut ahead, self.leaves.clone(), |at| Some(at).filter(|at| self.reads(*at)));
+        self.ahead = ahead;
+    }
+
+    /// False if leaf `at` is known to have no row that the reader needs.
+    fn reads(&self, at: usize) -> bool {
+        let is_unwanted = || self.hints.wanted.is_some_and(|wanted| self.tree.misses(at, &wanted));
+        let is_unshown = || shows_nothing(self.role, &self.window, &self.tree.entries()[at].span);
+        !self.skips() || !(is_unwanted() || is_unshown())
+    }
+
     fn read_leaf(&mut self) -> Result<()> {
-        let Some(at) = self.leaves.next() else { return Ok(()) };
-        let wanted = self.wanted.filter(|_| self.skips());
-        if wanted.is_some_and(|wanted| self.tree.misses(at, &wanted)) {
-            return Ok(());
-        }
-        let clear = self.role == TreeRole::Current && self.tree.covers(at, &self.window);
-        if !clear && self.skips() && shows_nothing(self.role, &self.window, &self.tree.entries()[at].span) {
-            return Ok(());
-        }
-        if !self.leaves.is_empty() && at % PREFETCH_LEAVES == 0 {
-            self.tree.prefetch(self.leaves.start..self.leaves.end.min(self.leaves.start + PREFETCH_LEAVES));
-        }
-        let leaf = self.tree.leaf(at)?;
-        if wanted.is_some() {
+        let Some(at) = self.leaves.next().filter(|at| self.reads(*at)) else { return Ok(()) };
+        let mut ahead = std::mem::take(&mut self.ahead);
+        let position = |at| Some(at).filter(|at| self.reads(*at));
+        let leaf =
+            self.tree.leaf_after(at, || self.tree.read_ahead(&mut ahead, at..self.leaves.end, position));
+        self.ahead = ahead;
+        let leaf = leaf?;
+        if self.hints.wanted.is_some() && self.skips() {
             self.tree.note_zone(at, &leaf);
         }
+        let clear = self.role == TreeRole::Current && self.tree.covers(at, &self.window);
         let rows = leaf.rows(&self.range);
         if !rows.is_empty() {
             self.parts.push(LeafRows { leaf, rows, clear, boxed: OnceLock::new() });
@@ -235,6 +256,15 @@ fn emit_shown(leaf: &Leaf, rows: Rows<usize>, window: &Window, columns: Columns,
     leaf.shown_rows(rows.clone(), window, &mut shown);
     let selection = if shown.len() == rows.len() { Selection::Range(rows) } else { Selection::list(&shown) };
     leaf.select_into(&selection, columns, batch);
+}
+
+fn skips(role: TreeRole, window: &Window) -> bool {
+    !window.history && !window.careful && role != TreeRole::Closing
+}
+
+/// False if a scan passes over a leaf with this span.
+pub(super) fn is_scanned(role: TreeRole, window: &Window, span: &Span) -> bool {
+    !skips(role, window) || !shows_nothing(role, window, span)
 }
 
 fn shows_nothing(role: TreeRole, window: &Window, span: &Span) -> bool {

@@ -1,5 +1,6 @@
 //! Access to the trees of a database value's index root.
 
+use std::cell::OnceCell;
 use std::ops::{Bound, Range as Rows};
 
 use smallvec::SmallVec;
@@ -12,7 +13,7 @@ use crate::datoms::order::Index;
 use crate::datoms::range::Range;
 use crate::datoms::value::{Value, ValueRef};
 use crate::novelty::Event;
-use crate::segment::{Leaf, Level, Tree};
+use crate::segment::{Entry, Leaf, Level, ReadAhead, Tree};
 use crate::sources::Sources;
 
 /// Up to this many intervals are all visited, instead of filtered first.
@@ -88,10 +89,22 @@ impl Sources {
         range: &Range,
         mut visit: impl FnMut(TreeRow<'_>, &FactHistory),
     ) -> Result<()> {
-        let mut marks = FactHistory::new();
-        let mut read = |tree: &Tree, range: &Range, leaves: Rows<usize>, older: T| -> Result<()> {
-            for at in leaves {
-                let leaf = tree.leaf(at)?;
+        let in_aevt = OnceCell::new();
+        let mut parts: SmallVec<[RangeInTree<'_>; 3]> = SmallVec::new();
+        for (tree, older) in self.trees_with_older(range.index, window) {
+            let own = RangeInTree { tree, range, leaves: tree.leaf_range(range), older };
+            parts.push(self.substitute(&own, &in_aevt).unwrap_or(own));
+        }
+        let (mut marks, mut ahead) = (FactHistory::new(), ReadAhead::complete());
+        let mut steps = 0..parts.iter().map(|part| part.leaves.len()).sum();
+        for RangeInTree { tree, range, leaves, older } in &parts {
+            for at in leaves.clone() {
+                let read_ahead = || {
+                    // Also for a single leaf, so that `fetches_started` counts the miss.
+                    ahead.advance(&**tree.port(), steps.clone(), |step| entry_to_fetch(&parts, step));
+                };
+                let leaf = tree.leaf_after(at, read_ahead)?;
+                steps.start += 1;
                 let visit_row = |i: usize| {
                     marks.clear();
                     push_marks(&leaf, i, window, &mut marks);
@@ -99,41 +112,53 @@ impl Sources {
                 };
                 match leaf.rows(range) {
                     rows if rows.len() <= FEW_ROWS || window.careful => rows.for_each(visit_row),
-                    rows => leaf.each_relevant(rows, (older, T(window.hi)), visit_row),
+                    rows => leaf.each_relevant(rows, (*older, T(window.hi)), visit_row),
                 }
-            }
-            Ok(())
-        };
-        for (tree, older) in self.trees_with_older(range.index, window) {
-            let leaves = tree.leaf_range(range);
-            match self.substitute(tree, range, leaves.clone()) {
-                Some((tree, range, leaves)) => read(tree, &range, leaves, older)?,
-                None => read(tree, range, leaves, older)?,
             }
         }
         Ok(())
     }
 
-    /// The same rows in AEVT, if `range` has one entity and attribute, and its `leaves` in the EAVT `tree` are not in
-    /// memory. Queries keep AEVT in the cache, and its leaves have none of the attributes that are not being read.
-    fn substitute(
-        &self,
-        tree: &Tree,
-        range: &Range,
-        mut leaves: Rows<usize>,
-    ) -> Option<(&Tree, Range, Rows<usize>)> {
+    /// The same rows in AEVT, if `part` has one entity and attribute, and its leaves in EAVT are not in memory. Queries
+    /// keep AEVT in the cache, and its leaves have none of the attributes that are not being read.
+    fn substitute<'a>(
+        &'a self,
+        part: &RangeInTree<'_>,
+        in_aevt: &'a OnceCell<Range>,
+    ) -> Option<RangeInTree<'a>> {
+        let RangeInTree { tree, range, older, .. } = *part;
         let (Bound::Included(key), Bound::Included(end)) = (&range.start, &range.end) else { return None };
         let is_point = range.index == Index::Eavt && key.a.is_some() && (key.e, key.a) == (end.e, end.a);
         let e = key.e.filter(|_| is_point)?;
-        let missing = leaves.find(|at| !tree.is_resident(*at))?;
+        let missing = part.leaves.clone().find(|at| !tree.is_available(*at))?;
         let levels = self.base()?.levels.iter();
         let mut pairs = levels.flat_map(|level| {
             [Level::current, Level::history].map(|of| (of(level, Index::Eavt), of(level, Index::Aevt)))
         });
         let (_, other) = pairs.find(|(eavt, _)| std::ptr::eq(*eavt, tree))?;
-        let range = Range { index: Index::Aevt, ..range.clone() };
-        let leaves = other.leaf_range(&range);
-        let is_cheaper = leaves.clone().all(|at| other.is_resident(at)) || tree.bypass(missing, e);
-        (is_cheaper && !leaves.is_empty()).then_some((other, range, leaves))
+        let range = in_aevt.get_or_init(|| Range { index: Index::Aevt, ..range.clone() });
+        let leaves = other.leaf_range(range);
+        let is_cheaper = leaves.clone().all(|at| other.is_available(at)) || tree.bypass(missing, e);
+        (is_cheaper && !leaves.is_empty()).then_some(RangeInTree { tree: other, range, leaves, older })
     }
+}
+
+/// The leaves of a range in one tree.
+struct RangeInTree<'a> {
+    tree: &'a Tree,
+    range: &'a Range,
+    leaves: Rows<usize>,
+    /// see [`Sources::trees_with_older`]
+    older: T,
+}
+
+/// [`Tree::entry_to_fetch`] for leaf number `step` of all `parts`.
+fn entry_to_fetch<'a>(parts: &[RangeInTree<'a>], mut step: usize) -> Option<&'a Entry> {
+    for part in parts {
+        if step < part.leaves.len() {
+            return part.tree.entry_to_fetch(part.leaves.start + step);
+        }
+        step -= part.leaves.len();
+    }
+    None
 }

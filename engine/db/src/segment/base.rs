@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashSet;
 
+use super::attempt::{self, overlapped};
 use super::envelope::Build;
 use super::log_tree::LogTree;
-use super::port::SegmentPort;
-use super::root::{LevelRef, Root};
+use super::port::{FetchHint, SegmentPort};
+use super::root::Root;
 use super::stats::Stats;
 use super::tree::Tree;
 use super::word_tree::WordTree;
@@ -45,7 +46,7 @@ pub struct Base {
     pub levels: Arc<[Level]>,
     /// t -> transaction
     pub log: LogTree,
-    ids: Tree,
+    ids: Arc<[Tree]>,
     words: Option<WordTree>,
     port: Arc<dyn SegmentPort>,
 }
@@ -58,12 +59,6 @@ pub struct Level {
 }
 
 impl Level {
-    fn open(level: &LevelRef, port: &Arc<dyn SegmentPort>) -> Result<Level> {
-        let open = |at: usize, trees: &[Option<_>; 3]| Tree::open(Index::ALL[at], trees[at].as_ref(), port);
-        let all = |trees: &[Option<_>; 3]| Ok([open(0, trees)?, open(1, trees)?, open(2, trees)?]);
-        Ok(Level { current: all(&level.current)?, history: all(&level.history)? })
-    }
-
     /// The live datoms.
     #[must_use]
     pub fn current(&self, index: Index) -> &Tree {
@@ -85,11 +80,15 @@ impl Base {
     pub fn open(hash: Hash, port: Arc<dyn SegmentPort>) -> Result<Base> {
         let segment = one(&*port, &hash)?;
         let Segment::Root(build, root) = &*segment else { return Err(wrong(&hash)) };
+        let others = [root.schema, root.stats]
+            .into_iter()
+            .chain(root.log.filter(|top| top.height > 0).map(|top| top.hash));
+        let _fetches: Vec<_> =
+            others.map(|hash| attempt::start(&*port, &hash, FetchHint::default())).collect();
+        let (mut levels, ids, words) = open_trees(root, &port)?;
         let [schema, stats] = [one(&*port, &root.schema)?, one(&*port, &root.stats)?];
         let Segment::Schema(schema) = &*schema else { return Err(wrong(&root.schema)) };
         let Segment::Stats(stats) = &*stats else { return Err(wrong(&root.stats)) };
-        let levels = root.datom_levels().iter().map(|level| Level::open(level, &port));
-        let mut levels = levels.collect::<Result<Vec<Level>>>()?;
         if !root.symbols_as_keywords {
             let holders = symbols::holders(&schema.schema, stats);
             for level in &mut levels {
@@ -106,11 +105,8 @@ impl Base {
             stats: stats.clone(),
             levels: levels.into(),
             log: LogTree::open(root.log.as_ref(), &port)?,
-            ids: Tree::open(Index::Avet, root.ids.as_ref(), &port)?,
-            words: root
-                .words()
-                .map(|top| Tree::open(Index::Avet, Some(top), &port).map(WordTree))
-                .transpose()?,
+            ids: ids.into(),
+            words: root.words().map(|_| WordTree(words)),
             port,
         })
     }
@@ -133,8 +129,8 @@ impl Base {
         self.levels.last().expect("a root without levels does not decode")
     }
 
-    /// The tree of client ids.
-    pub(crate) fn ids(&self) -> &Tree {
+    /// The trees of client ids, the youngest first.
+    pub(crate) fn ids(&self) -> &[Tree] {
         &self.ids
     }
 
@@ -155,15 +151,15 @@ impl Base {
         &self.port
     }
 
-    /// The t of the transaction with this client-supplied id. O(log n); reads at most one leaf.
+    /// The t of the transaction with this client-supplied id. O(log n); reads one leaf per level, in one round trip.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
     pub fn t_of_client_id(&self, id: u128) -> Result<Option<T>> {
         let range = Range::attr_value(CLIENT_ID, Value::Uuid(id.into()));
-        let Some(found) = self.ids.leaves(&range).next() else { return Ok(None) };
-        let (leaf, rows) = found?;
-        Ok(Some(leaf.t(rows.start)))
+        let find =
+            |tree: &&Tree| Ok(tree.leaves(&range).next().transpose()?.map(|(leaf, rows)| leaf.t(rows.start)));
+        overlapped(self.ids(), find).find_map(Result::transpose).transpose()
     }
 
     /// The transaction with this client-supplied id.
@@ -187,8 +183,9 @@ impl Base {
         let mut found = vec![self.hash, self.root.schema, self.root.stats];
         let levels = self.root.levels.iter();
         let trees = levels.flat_map(|level| level.current.iter().chain(&level.history).flatten());
-        for tree in trees.chain(&self.root.log).chain(&self.root.ids) {
-            for level in super::tree::read_levels(&*self.port, tree)? {
+        let trees = trees.chain(&self.root.log).chain(&self.root.ids);
+        for levels in overlapped(trees, |tree| super::tree::read_levels(&*self.port, tree)) {
+            for level in levels? {
                 found.extend(level.entries.iter().map(|entry| entry.hash));
             }
         }
@@ -196,6 +193,21 @@ impl Base {
         found.dedup();
         Ok(found)
     }
+}
+
+/// Opens the levels, the trees of client ids and that of the word indexes, with one round trip for each height.
+fn open_trees(root: &Root, port: &Arc<dyn SegmentPort>) -> Result<(Vec<Level>, Vec<Tree>, Tree)> {
+    let of_levels = root.datom_levels().iter().flat_map(|level| level.current.iter().chain(&level.history));
+    let tops = Index::ALL.into_iter().cycle().zip(of_levels.map(Option::as_ref));
+    let tops = tops.chain(root.id_trees().chain([root.words()]).map(|top| (Index::Avet, top)));
+    let mut trees = overlapped(tops, |(index, top)| Tree::open(*index, *top, port));
+    let mut next = || trees.next().expect("every top has a tree");
+    let mut levels = Vec::with_capacity(root.datom_levels().len());
+    for _ in root.datom_levels() {
+        levels.push(Level { current: [next()?, next()?, next()?], history: [next()?, next()?, next()?] });
+    }
+    let ids = root.id_trees().map(|_| next()).collect::<Result<_>>()?;
+    Ok((levels, ids, next()?))
 }
 
 fn one(port: &dyn SegmentPort, hash: &Hash) -> Result<Arc<Segment>> {

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  0  4  magic "ANSG"
-//!  4  1  format version: 1; 2 in a root whose symbols are sorted like keywords; 3 in one with word indexes
+//!  4  1  format version: 1; 2 in a root whose symbols are sorted like keywords; 3 in one with word indexes;
+//!        4 in one with several levels of client ids
 //!  5  1  kind: 1 leaf, 2 inner, 3 log leaf, 4 schema, 5 statistics, 6 root
 //!  6  1  codec of the payload at rest: 0 none, 1 lz4 block
 //!  7  1  zero
@@ -31,6 +32,9 @@ pub const SYMBOLS_VERSION: u8 = 2;
 
 /// The format version of a root that has word indexes. Its symbols are sorted like keywords.
 pub(crate) const WORDS_VERSION: u8 = 3;
+
+/// The format version of a root that has several levels of client ids. It may also have word indexes.
+pub(crate) const ID_LEVELS_VERSION: u8 = 4;
 
 /// The format version of a schema that can have checked references.
 pub(crate) const REFERENCES_VERSION: u8 = 2;
@@ -150,7 +154,7 @@ pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened<'_>> {
     }
     let (version, tag) = (reader.u8()?, reader.u8()?);
     let newest = match kind(tag) {
-        Ok(Kind::Root) => WORDS_VERSION,
+        Ok(Kind::Root) => ID_LEVELS_VERSION,
         Ok(Kind::Schema) => REFERENCES_VERSION,
         _ => FORMAT_VERSION,
     };

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
-use super::{Hash, Segment};
+use super::{Directories, Entry, Hash, Segment};
 use crate::Result;
 
 /// Provides segments by hash. Called on threads that may block (a query pool), never on the workers of an async
@@ -22,6 +22,18 @@ pub trait SegmentPort: Send + Sync {
     /// Hints that these segments will be requested soon.
     fn prefetch(&self, _hashes: &[Hash]) {}
 
+    /// Starts to fetch a segment that will be requested soon. Returns `None` if [`SegmentPort::get`] would not wait for it.
+    /// The default calls [`SegmentPort::prefetch`], so a port that wraps another one should forward both.
+    fn fetch_ahead(&self, hash: &Hash, _hint: FetchHint) -> Option<Arc<dyn Fetch>> {
+        self.prefetch(&[*hash]);
+        Some(Arc::new(Hinted))
+    }
+
+    /// Where the trees that are opened through this port share their directories, whose memory a cache should count.
+    fn directories(&self) -> Option<&Arc<Directories>> {
+        None
+    }
+
     /// Reports that a segment has grown in memory since it was returned, so that a cache can update its weight. The
     /// engine does not call this: a cache observes a leaf with [`super::Leaf::on_growth`].
     fn grown(&self, _hash: &Hash) {}
@@ -30,6 +42,55 @@ pub trait SegmentPort: Send + Sync {
     /// to its leaves, and requests a leaf again on its first use in each epoch.
     fn epoch(&self) -> u32 {
         0
+    }
+}
+
+/// A fetch that was started ahead. Its segment stays in memory until this is dropped, which also cancels a fetch that has
+/// not begun. [`SegmentPort::get`] returns the segment, or the error.
+pub trait Fetch: Send + Sync {
+    /// Whether it has ended.
+    fn is_done(&self) -> bool;
+
+    /// Whether it has ended with an error.
+    fn has_failed(&self) -> bool {
+        false
+    }
+
+    /// Waits until it has ended.
+    fn wait(&self);
+
+    /// The number of fetches that one reader may hold now, which depends on the free memory.
+    fn allowance(&self) -> usize;
+}
+
+/// What a reader knows about a segment that it fetches ahead.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct FetchHint {
+    /// its stored size, or zero if that is unknown
+    pub stored_bytes: u64,
+    /// the number of segments that the same read has fetched, or expects to; a cache need not keep those of a long read
+    pub series: usize,
+}
+
+impl FetchHint {
+    pub(crate) fn of(entry: &Entry, series: usize) -> FetchHint {
+        FetchHint { stored_bytes: entry.stored, series }
+    }
+}
+
+/// The fetch of a port that only takes hints.
+struct Hinted;
+
+impl Fetch for Hinted {
+    fn is_done(&self) -> bool {
+        true
+    }
+
+    fn wait(&self) {}
+
+    fn allowance(&self) -> usize {
+        32
     }
 }
 
@@ -71,6 +132,10 @@ impl SegmentPort for MemoryPort {
         };
         hashes.iter().map(&mut one).collect()
     }
+
+    fn fetch_ahead(&self, _: &Hash, _: FetchHint) -> Option<Arc<dyn Fetch>> {
+        None
+    }
 }
 
 /// Shared counters of the segments requested and their decoded size.
@@ -110,6 +175,10 @@ impl SegmentPort for CountingPort {
 
     fn prefetch(&self, hashes: &[Hash]) {
         self.port.prefetch(hashes);
+    }
+
+    fn fetch_ahead(&self, hash: &Hash, hint: FetchHint) -> Option<Arc<dyn Fetch>> {
+        self.port.fetch_ahead(hash, hint)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Inner nodes are read once, when the tree is opened, and kept as a flat list of leaf entries (about 230 bytes per
 //! leaf of 8,192 datoms), so that every descent is one binary search, in a dense array of abbreviated separators.
-//! Clones share the list.
+//! Clones share the list, and so do [later roots](super::directories).
 
 use std::ops::Range as Rows;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,14 +10,16 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use smallvec::SmallVec;
 
-use super::Segment;
 use super::boundary::Boundary;
+use super::directories::Directory;
+pub(crate) use super::directories::{NodeLevel, read_levels};
 use super::hash::Hash;
 use super::inner::{Entry, Span};
 use super::leaf::{LEAF_GROUP, Leaf};
-use super::port::SegmentPort;
+use super::port::{Fetch, FetchHint, SegmentPort};
 use super::sep::{Edge, Sep};
 use super::zone::Zone;
+use super::{ReadAhead, Segment, attempt};
 use crate::Result;
 use crate::attribute_columns::Window;
 use crate::datoms::codec::{Reader, damaged, put_varint};
@@ -25,9 +27,6 @@ use crate::datoms::gallop::{gallop, search, seek};
 use crate::datoms::id::EntityId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
-
-/// Maximum tree height. With 512 children per node, no tree reaches it.
-const MAX_HEIGHT: u8 = 8;
 
 /// A weak reference to a leaf, valid while others hold the leaf. It saves a cache lookup by hash, and its lock.
 #[derive(Default)]
@@ -104,36 +103,10 @@ impl TreeRef {
         })
     }
 
-    fn entry(&self) -> Entry {
+    pub(super) fn entry(&self) -> Entry {
         let TreeRef { hash, count, span, stored, .. } = *self;
         Entry { sep: Sep::default(), hash, count, retractions: 0, span, stored }
     }
-}
-
-/// The nodes of one height, in order: their entries in their parents, and where each parent's children start.
-pub(crate) struct NodeLevel {
-    pub(crate) entries: Vec<Entry>,
-    /// the position of each parent's first child, then the total number of children
-    pub(crate) starts: Vec<usize>,
-}
-
-/// Reads a tree except for its leaves: leaf entries first, the top node last. One batched fetch per level.
-pub(crate) fn read_levels(port: &dyn SegmentPort, top: &TreeRef) -> Result<Vec<NodeLevel>> {
-    if top.height > MAX_HEIGHT {
-        return Err(damaged("tree exceeds the maximum height"));
-    }
-    let mut levels = vec![NodeLevel { entries: vec![top.entry()], starts: vec![0, 1] }];
-    for _ in 0..top.height {
-        let parents = &levels[0].entries;
-        let hashes: Vec<Hash> = parents.iter().map(|entry| entry.hash).collect();
-        let mut level = NodeLevel { entries: Vec::new(), starts: vec![0] };
-        for segment in port.get(&hashes)? {
-            level.entries.extend_from_slice(&segment.as_inner()?.entries);
-            level.starts.push(level.entries.len());
-        }
-        levels.insert(0, level);
-    }
-    Ok(levels)
 }
 
 /// A tree of datoms.
@@ -144,26 +117,35 @@ pub struct Tree {
     directory: Arc<LeafDirectory>,
 }
 
-/// The leaves of a tree, in parallel arrays.
+/// The leaves of a tree, and their source.
 struct LeafDirectory {
     port: Arc<dyn SegmentPort>,
-    entries: Box<[Entry]>,
-    /// the [`Boundary::sort_key`] of each separator
-    sort_keys: Box<[u128]>,
-    leaves: Box<[RememberedLeaf]>,
-    zones: Box<[OnceLock<Option<Zone>>]>,
-    /// the number of rows before each leaf, then the total
-    before: Box<[u64]>,
+    entries: Arc<[Entry]>,
+    arrays: LeafArrays,
+    /// lets other roots share the entries and the arrays
+    _shared: Option<Arc<Directory>>,
 }
 
-impl LeafDirectory {
-    fn new(index: Index, entries: Vec<Entry>, port: &Arc<dyn SegmentPort>) -> LeafDirectory {
+/// What is known about each leaf, in parallel arrays.
+#[derive(Clone)]
+struct LeafArrays {
+    /// the [`Boundary::sort_key`] of each separator
+    sort_keys: Arc<[u128]>,
+    leaves: Arc<[RememberedLeaf]>,
+    zones: Arc<[OnceLock<Option<Zone>>]>,
+    /// the number of rows before each leaf, then the total
+    before: Arc<[u64]>,
+}
+
+impl LeafArrays {
+    const LEAF_BYTES: usize = size_of::<(u128, RememberedLeaf, OnceLock<Option<Zone>>, u64)>();
+
+    fn new(index: Index, entries: &[Entry]) -> LeafArrays {
         let sums = entries.iter().scan(0_u64, |sum, entry| {
             *sum = sum.saturating_add(entry.count);
             Some(*sum)
         });
-        LeafDirectory {
-            port: port.clone(),
+        LeafArrays {
             sort_keys: entries
                 .iter()
                 .map(|entry| Boundary::of_separator(index, &entry.sep).sort_key())
@@ -171,37 +153,38 @@ impl LeafDirectory {
             leaves: entries.iter().map(|_| RememberedLeaf::default()).collect(),
             zones: entries.iter().map(|_| OnceLock::new()).collect(),
             before: std::iter::once(0).chain(sums).collect(),
-            entries: entries.into(),
         }
     }
 }
 
 impl Tree {
-    /// Opens a tree; `None` is the empty one. Reads every inner node.
+    /// Opens a tree; `None` is the empty one. Reads every inner node that no other open tree of the port has.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
     pub fn open(index: Index, top: Option<&TreeRef>, port: &Arc<dyn SegmentPort>) -> Result<Tree> {
-        let entries = match top {
-            Some(top) => read_levels(&**port, top)?.swap_remove(0).entries,
-            None => Vec::new(),
-        };
-        let directory = Arc::new(LeafDirectory::new(index, entries, port));
+        let (shared, arrays) =
+            Directory::open(&**port, top, LeafArrays::LEAF_BYTES, |entries| LeafArrays::new(index, entries))?;
+        let (port, entries) = (port.clone(), shared.entries.clone());
+        let directory = Arc::new(LeafDirectory { port, entries, arrays, _shared: Some(shared) });
         Ok(Tree { index, span: top.map_or(Span::EMPTY, |top| top.span), directory })
     }
 
     /// Replaces stored leaves with in-memory ones, each given as position, entry and leaf.
     pub(crate) fn remake(&mut self, remade: Vec<(usize, Entry, Arc<Leaf>)>) {
         let mut entries = self.entries().to_vec();
-        remade.iter().for_each(|(at, entry, _)| entries[*at] = entry.clone());
-        let mut directory = LeafDirectory::new(self.index, entries, self.port());
-        remade.into_iter().for_each(|(at, _, leaf)| directory.leaves[at].remade = Some(leaf));
-        self.directory = Arc::new(directory);
+        let mut leaves: Vec<_> = entries.iter().map(|_| RememberedLeaf::default()).collect();
+        for (at, entry, leaf) in remade {
+            (entries[at], leaves[at].remade) = (entry, Some(leaf));
+        }
+        let arrays = LeafArrays { leaves: leaves.into(), ..LeafArrays::new(self.index, &entries) };
+        let (port, entries) = (self.port().clone(), entries.into());
+        self.directory = Arc::new(LeafDirectory { port, entries, arrays, _shared: None });
     }
 
     /// Whether leaf number `at` is in memory only.
     pub(crate) fn is_remade(&self, at: usize) -> bool {
-        self.directory.leaves[at].remade.is_some()
+        self.directory.arrays.leaves[at].remade.is_some()
     }
 
     /// The index.
@@ -223,7 +206,7 @@ impl Tree {
     /// The total number of rows.
     #[must_use]
     pub fn len(&self) -> u64 {
-        self.directory.before[self.entries().len()]
+        self.directory.arrays.before[self.entries().len()]
     }
 
     /// True if there are no rows.
@@ -266,7 +249,7 @@ impl Tree {
     /// The first leaf that can hold rows after `boundary`, or `from` if that is greater. `from` is a leaf, or zero.
     #[inline(always)]
     pub(crate) fn leaf_from(&self, from: usize, boundary: &Boundary<'_>) -> usize {
-        let (keys, key) = (&*self.directory.sort_keys, boundary.sort_key());
+        let (keys, key) = (&*self.directory.arrays.sort_keys, boundary.sort_key());
         if keys.get(from + 1).is_none_or(|next| *next > key) {
             return from;
         }
@@ -276,7 +259,7 @@ impl Tree {
 
     /// Among the leaves from `first` on with its sort key, the first whose separator is after `boundary`.
     fn break_tie(&self, first: usize, boundary: &Boundary<'_>) -> usize {
-        let keys = &*self.directory.sort_keys;
+        let keys = &*self.directory.arrays.sort_keys;
         let ties = first..gallop(first..keys.len(), |at| keys[at] == keys[first]);
         search(ties, |at| boundary.is_at_or_after(&self.entries()[at].sep))
     }
@@ -284,38 +267,32 @@ impl Tree {
     /// True if leaf `at` exists, and can hold rows before `boundary`.
     #[inline(always)]
     pub(crate) fn starts_before(&self, at: usize, boundary: &Boundary<'_>) -> bool {
-        let (Some(&own), key) = (self.directory.sort_keys.get(at), boundary.sort_key()) else { return false };
+        let (Some(&own), key) = (self.directory.arrays.sort_keys.get(at), boundary.sort_key()) else {
+            return false;
+        };
         own < key || (own == key && boundary.is_after(&self.entries()[at].sep))
     }
 
     /// True if leaf `at` is not the last, and all its rows are before `boundary`.
     #[inline(always)]
     pub(crate) fn ends_before(&self, at: usize, boundary: &Boundary<'_>) -> bool {
-        let (Some(&next), key) = (self.directory.sort_keys.get(at + 1), boundary.sort_key()) else {
+        let (Some(&next), key) = (self.directory.arrays.sort_keys.get(at + 1), boundary.sort_key()) else {
             return false;
         };
         next < key || (next == key && boundary.is_at_or_after(&self.entries()[at + 1].sep))
     }
 
-    /// Appends the leaves at `positions` to `leaves`. Before it requests one from the port, it announces the rest.
+    /// Appends the leaves at `positions` to `leaves`. Calls `before_request` with each that it requests from the port.
+    #[inline]
     pub(crate) fn load(
         &self,
         positions: &[usize],
         leaves: &mut SmallVec<[Arc<Leaf>; LEAF_GROUP]>,
+        mut before_request: impl FnMut(usize),
     ) -> Result<()> {
-        let (epoch, mut is_announced) = (self.port().epoch(), false);
-        for (i, &at) in positions.iter().enumerate() {
-            if let Some(leaf) = self.directory.leaves[at].known(epoch) {
-                leaves.push(leaf);
-                continue;
-            }
-            if !is_announced && i + 1 < positions.len() {
-                let rest = positions[i + 1..].iter().filter(|at| !self.is_remade(**at));
-                let hashes: SmallVec<[Hash; LEAF_GROUP]> = rest.map(|at| self.entries()[*at].hash).collect();
-                self.port().prefetch(&hashes);
-                is_announced = true;
-            }
-            leaves.push(self.request(at, epoch)?);
+        let epoch = self.port().epoch();
+        for &at in positions {
+            leaves.push(self.leaf_in(epoch, at, || before_request(at))?);
         }
         Ok(())
     }
@@ -326,20 +303,65 @@ impl Tree {
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
     #[inline]
     pub fn leaf(&self, at: usize) -> Result<Arc<Leaf>> {
-        let epoch = self.port().epoch();
-        self.directory.leaves[at].known(epoch).map_or_else(|| self.request(at, epoch), Ok)
+        self.leaf_after(at, || {})
+    }
+
+    /// As [`Tree::leaf`], but calls `before_request` if it has to ask the port. That is the time to read ahead.
+    #[inline]
+    pub(crate) fn leaf_after(&self, at: usize, before_request: impl FnOnce()) -> Result<Arc<Leaf>> {
+        self.leaf_in(self.port().epoch(), at, before_request)
+    }
+
+    #[inline]
+    fn leaf_in(&self, epoch: u32, at: usize, before_request: impl FnOnce()) -> Result<Arc<Leaf>> {
+        if let Some(leaf) = self.directory.arrays.leaves[at].known(epoch) {
+            return Ok(leaf);
+        }
+        before_request();
+        self.request(at, epoch)
+    }
+
+    /// The first of `leaves`, for a reader that continues with the others.
+    pub(crate) fn next_leaf(&self, ahead: &mut ReadAhead, leaves: Rows<usize>) -> Result<Arc<Leaf>> {
+        self.leaf_after(leaves.start, || self.read_ahead(ahead, leaves.clone(), Some))
+    }
+
+    /// Moves `ahead` to the first of `steps`. `position` is the leaf that a step reads, if any.
+    pub(crate) fn read_ahead(
+        &self,
+        ahead: &mut ReadAhead,
+        steps: Rows<usize>,
+        position: impl Fn(usize) -> Option<usize>,
+    ) {
+        ahead.advance(&**self.port(), steps, |step| self.entry_to_fetch(position(step)?));
+    }
+
+    /// Starts to fetch leaf `at`. Returns `None` if it is in memory.
+    pub(crate) fn start_fetch(&self, at: usize) -> Option<Arc<dyn Fetch>> {
+        let entry = self.entry_to_fetch(at)?;
+        attempt::start(&**self.port(), &entry.hash, FetchHint::of(entry, 0))
+    }
+
+    /// The entry of leaf `at`, unless the leaf is known to be in memory.
+    pub(crate) fn entry_to_fetch(&self, at: usize) -> Option<&Entry> {
+        (!self.is_resident(at)).then(|| &self.entries()[at])
     }
 
     /// True if this tree has read leaf `at`, and the leaf is still in memory.
-    pub(crate) fn is_resident(&self, at: usize) -> bool {
-        let known = &self.directory.leaves[at];
+    fn is_resident(&self, at: usize) -> bool {
+        let known = &self.directory.arrays.leaves[at];
         known.remade.is_some() || known.leaf.read().unwrap_or_else(PoisonError::into_inner).strong_count() > 0
+    }
+
+    /// True if reading leaf `at` needs no further fetch: it is known to be in memory, or the current attempt holds it.
+    pub(crate) fn is_available(&self, at: usize) -> bool {
+        self.is_resident(at) || attempt::is_held(&self.entries()[at].hash)
     }
 
     /// Whether to load another leaf for entity `e` instead of leaf `at`, which is not resident. True if the cache has
     /// evicted it, but not twice in a row for one entity, whose other attributes are all in this leaf.
     pub(crate) fn bypass(&self, at: usize, e: EntityId) -> bool {
-        let known = &self.directory.leaves[at];
+        let known = &self.directory.arrays.leaves[at];
         let was_read = !known.leaf.read().unwrap_or_else(PoisonError::into_inner).ptr_eq(&Weak::new());
         was_read && known.bypassed.swap(e.0 as u32, Ordering::Relaxed) != e.0 as u32
     }
@@ -347,18 +369,18 @@ impl Tree {
     #[cold]
     fn request(&self, at: usize, epoch: u32) -> Result<Arc<Leaf>> {
         let leaf = leaf(&**self.port(), self.index, &self.entries()[at])?;
-        self.directory.leaves[at].keep(&leaf, epoch);
+        self.directory.arrays.leaves[at].keep(&leaf, epoch);
         Ok(leaf)
     }
 
     /// True if leaf `at` is known to have no value in `wanted`.
     pub(crate) fn misses(&self, at: usize, wanted: &Zone) -> bool {
-        matches!(self.directory.zones[at].get(), Some(Some(zone)) if zone.misses(wanted))
+        matches!(self.directory.arrays.zones[at].get(), Some(Some(zone)) if zone.misses(wanted))
     }
 
     /// Records the zone of `leaf`, whose index is `at`.
     pub(crate) fn note_zone(&self, at: usize, leaf: &Leaf) {
-        self.directory.zones[at].get_or_init(|| Zone::of(leaf));
+        self.directory.arrays.zones[at].get_or_init(|| Zone::of(leaf));
     }
 
     /// True if every row of leaf `at` of a current tree is visible in `window`.
@@ -389,14 +411,15 @@ impl Tree {
     /// The parts of `range`, leaf by leaf, in order; each has at least one row.
     #[must_use]
     pub fn leaves(&self, range: &Range) -> Leaves {
-        Leaves { tree: self.clone(), next: self.leaf_range(range), range: range.clone() }
+        let next = self.leaf_range(range);
+        Leaves { tree: self.clone(), ahead: ReadAhead::growing(next.start), next, range: range.clone() }
     }
 
     /// Estimates the rows of `range`: exact for whole leaves, plus half a leaf at each edge. Reads no leaves.
     #[must_use]
     pub fn count(&self, range: &Range) -> u64 {
         let leaves = self.leaf_range(range);
-        let all = self.directory.before[leaves.end] - self.directory.before[leaves.start];
+        let all = self.directory.arrays.before[leaves.end] - self.directory.arrays.before[leaves.start];
         let edge = |at: usize, cut: bool| if cut { self.entries()[at].count / 2 } else { 0 };
         match leaves.len() {
             0 => 0,
@@ -434,8 +457,7 @@ fn estimate_divisor(range: &Range) -> u64 {
 }
 
 pub(crate) fn leaf(port: &dyn SegmentPort, index: Index, entry: &Entry) -> Result<Arc<Leaf>> {
-    let segment = port.get(&[entry.hash])?.pop().ok_or_else(|| damaged("the store returned no segment"))?;
-    match &*segment {
+    match &*attempt::get(port, entry)? {
         Segment::Leaf(leaf) if leaf.index() == index && leaf.len() as u64 == entry.count => Ok(leaf.clone()),
         _ => Err(damaged("inner node refers to a segment of the wrong kind").with("segment", entry.hash)),
     }
@@ -446,20 +468,22 @@ pub struct Leaves {
     tree: Tree,
     range: Range,
     next: Rows<usize>,
+    ahead: ReadAhead,
 }
 
-/// The number of leaves that a scan prefetches.
-const PREFETCH_LEAVES: usize = 8;
+impl Leaves {
+    /// For a reader that takes all parts, which can therefore be fetched together.
+    pub(crate) fn complete(self) -> Leaves {
+        Leaves { ahead: ReadAhead::complete(), ..self }
+    }
+}
 
 impl Iterator for Leaves {
     type Item = Result<(Arc<Leaf>, Rows<usize>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
         while let Some(at) = self.next.next() {
-            if !self.next.is_empty() && at % PREFETCH_LEAVES == 0 {
-                self.tree.prefetch(at + 1..self.next.end.min(at + 1 + PREFETCH_LEAVES));
-            }
-            match self.tree.leaf(at) {
+            match self.tree.next_leaf(&mut self.ahead, at..self.next.end) {
                 Ok(leaf) => {
                     let rows = leaf.rows(&self.range);
                     if !rows.is_empty() {

@@ -17,6 +17,7 @@ use std::ops::{Bound, Range as Rows};
 
 use smallvec::SmallVec;
 
+use super::ReadAhead;
 use super::leaf::{LEAF_GROUP, Leaf};
 use super::tree::Tree;
 use crate::Result;
@@ -136,7 +137,7 @@ impl WordTree {
         // No value continues an attribute or a word with this byte more than a few times.
         let end = [prefix, &[u8::MAX; 16]].concat();
         let [start, end] = [prefix, &end].map(|bytes| Bound::Included(Value::Bytes(bytes.into())));
-        for found in self.0.leaves(&Range::attr_values(AttrId(section), start, end)) {
+        for found in self.0.leaves(&Range::attr_values(AttrId(section), start, end)).complete().complete() {
             let (leaf, mut rows) = found?;
             rows.try_for_each(|row| match leaf.v(row) {
                 ValueRef::Bytes(value) => visit(value),
@@ -198,9 +199,13 @@ impl Inverted for StoredRun<'_> {
             rest = later;
         }
         let (mut documents, mut loaded) = (Vec::with_capacity(numbers.len()), SmallVec::new());
-        for (positions, parts) in positions.chunks(LEAF_GROUP).zip(parts.chunks(LEAF_GROUP)) {
+        let (tree, mut ahead) = (&self.tree.0, ReadAhead::complete());
+        for (group, parts) in positions.chunks(LEAF_GROUP).zip(parts.chunks(LEAF_GROUP)) {
             loaded.clear();
-            self.tree.0.load(positions, &mut loaded)?;
+            tree.load(group, &mut loaded, |at| {
+                let steps = positions.partition_point(|position| *position < at)..positions.len();
+                tree.read_ahead(&mut ahead, steps, |step| Some(positions[step]));
+            })?;
             // Finding all pages first lets the reads of their documents overlap.
             let pages: SmallVec<[&[[u8; DOCUMENT_BYTES]]; LEAF_GROUP]> =
                 loaded.iter().map(|leaf| records(leaf)).collect();

@@ -46,6 +46,21 @@ pub(crate) fn each_word(text: &str, visit: &mut dyn FnMut(&str, Range<usize>)) {
     word.end();
 }
 
+/// `text` without case, and without the accents that a search ignores. O(text).
+#[must_use]
+pub fn without_case_and_accents(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let (mut plain, mut drops_marks) = (String::with_capacity(text.len()), false);
+    let letters = text.nfkd().default_case_fold().filter(|c| {
+        drops_marks = if is_combining(*c) { drops_marks } else { has_optional_marks(*c) };
+        !(is_invisible(*c) || (drops_marks && is_combining(*c)))
+    });
+    letters.collect::<String>().nfc().for_each(|c| simplify(c, |c| plain.push(c)));
+    plain
+}
+
 /// Whether the text between two words has anything but white space.
 pub(super) fn is_punctuated(gap: &str) -> bool {
     gap.chars().any(|c| !matches!(c, '\t'..='\r' | ' ' | '\u{A0}' | '\u{3000}') && !is_invisible(c))

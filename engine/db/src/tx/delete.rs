@@ -12,17 +12,22 @@ use super::expand::{DATOM_BYTES, value_bytes};
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::compact_sort::CompactSort;
-use crate::datoms::id::{AttrId, EntityId, Partition};
+use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 use crate::schema::references::OnDelete;
 use crate::schema::{Attribute, Cardinality, Schema, TupleKind};
+use crate::segment::attempt::overlapped;
+use crate::tx::ahead::MissWatch;
 use crate::tx::functions::Caller;
 use crate::tx::guard::{any_fact, check_attribute};
 use crate::tx::limits::Limits;
 use crate::tx::op::{Resolved, ResolvedFact};
 use crate::tx::paths::Place;
 use crate::tx::refusal::{attribute_name, show_value};
+
+/// The most facts that are read before their turn.
+const MAX_FACTS_AHEAD: usize = 1 << 17;
 
 /// The entities that one transaction deletes.
 #[derive(Debug, Default)]
@@ -34,6 +39,18 @@ pub(super) struct Deletions {
     cascades: Vec<Cascade>,
     /// the size of the retractions that each attribute has caused
     caused_bytes: FxHashMap<AttrId, usize>,
+    /// the entities that were read before their turn
+    ahead: FxHashMap<EntityId, Links>,
+    /// the cascades are being decided
+    is_cascading: bool,
+}
+
+/// What the deletion of one entity reads.
+#[derive(Debug)]
+struct Links {
+    facts: Vec<(AttrId, Value)>,
+    /// without the references whose rule rejects the deletion, which a later stage checks
+    referrers: Vec<(AttrId, EntityId, T)>,
 }
 
 /// A reference to a deleted entity that deletes its own entity.
@@ -70,16 +87,13 @@ impl Deletions {
             if !self.deleted.insert(e) {
                 continue;
             }
-            let mut facts = Vec::new();
-            any_fact(db, e, |a, value| {
-                facts.extend(schema.attribute(a).map(|attribute| (attribute, value)));
-                false
-            })?;
+            let Links { facts, referrers } = self.links((db, schema), e, &todo)?;
             if let Some(cause) = cause {
                 let bytes = facts.iter().map(|(_, value)| DATOM_BYTES + value_bytes(value));
                 *self.caused_bytes.entry(cause).or_default() += bytes.sum::<usize>();
             }
-            for (attribute, value) in facts {
+            for (a, value) in facts {
+                let Some(attribute) = schema.attribute(a) else { continue };
                 if let (true, Value::Ref(part)) = (attribute.component, &value) {
                     todo.push((*part, Some(attribute.id)));
                     self.parts.push((e, *part));
@@ -88,8 +102,7 @@ impl Deletions {
                     retract(e, attribute, value)?;
                 }
             }
-            // A later stage rejects the transaction if one of the other references remains.
-            for (a, referrer, _) in db.referrers_through(e, |a| on_delete(schema, a) != OnDelete::Reject)? {
+            for (a, referrer, _) in referrers {
                 let Some(attribute) = schema.attribute(a) else { continue };
                 if on_delete(schema, a) == OnDelete::Cascade && referrer.partition() != Partition::TX {
                     self.cascades.push(Cascade { referrer, a, target: e, place });
@@ -100,6 +113,50 @@ impl Deletions {
             }
         }
         Ok(())
+    }
+
+    /// Reads `e`. If that misses the cache, it also reads the entities that follow: those in `todo`, and the dependents.
+    fn links(
+        &mut self,
+        (db, schema): (&Db, &Schema),
+        e: EntityId,
+        todo: &[(EntityId, Option<AttrId>)],
+    ) -> Result<Links> {
+        if let Some(links) = self.ahead.remove(&e) {
+            return Ok(links);
+        }
+        let watch = MissWatch::start();
+        let links = Links::read(db, schema, e);
+        if watch.has_missed(db) {
+            let mut next = Vec::from_iter(todo.iter().map(|(e, _)| *e));
+            next.extend(self.cascades.iter().filter(|_| self.is_cascading).map(|cascade| cascade.referrer));
+            links.iter().for_each(|links| links.add_dependents(schema, self.is_cascading, &mut next));
+            self.read_ahead((db, schema), next);
+        }
+        links
+    }
+
+    /// Reads the entities in `next` and their dependents, with one round trip for each level.
+    #[cold]
+    fn read_ahead(&mut self, (db, schema): (&Db, &Schema), mut next: Vec<EntityId>) {
+        let mut size: usize = self.ahead.values().map(Links::size).sum();
+        while !next.is_empty() {
+            let mut level = std::mem::take(&mut next);
+            level.retain(|e| !self.deleted.contains(e) && !self.ahead.contains_key(e));
+            level.compact().sort_unstable();
+            level.dedup();
+            let read = |e: &EntityId| {
+                if size < MAX_FACTS_AHEAD {
+                    let links = Links::read(db, schema, *e)?;
+                    size += links.size();
+                    links.add_dependents(schema, self.is_cascading, &mut next);
+                    self.ahead.insert(*e, links);
+                }
+                Ok(())
+            };
+            // The walk repeats a read that has failed, and reports it.
+            drop(overlapped(level, read).collect::<Result<()>>());
+        }
     }
 
     /// Adds the facts of all cascades to `resolved`. A reference that the transaction retracts or replaces causes none.
@@ -115,6 +172,7 @@ impl Deletions {
         if self.cascades.is_empty() {
             return Ok(());
         }
+        self.is_cascading = true;
         let (schema, facts, mut applied) = (db.schema(), &mut resolved.facts, Vec::new());
         let (mut retracted, mut replaced, mut bytes) = (FxHashSet::default(), FxHashMap::default(), 0);
         for fact in facts.iter() {
@@ -197,6 +255,33 @@ impl Deletions {
             .with("attribute", name)
             .hint(format!("first {step}, in several transactions; or delete fewer entities at once"));
         error.details().iter().fold(named, |named, (detail, value)| named.with(detail.clone(), value))
+    }
+}
+
+impl Links {
+    fn read(db: &Db, schema: &Schema, e: EntityId) -> Result<Links> {
+        let mut facts = Vec::new();
+        let scanned = any_fact(db, e, |a, value| {
+            facts.extend(schema.attribute(a).map(|_| (a, value)));
+            false
+        });
+        // Also after a miss, so that an attempt starts all fetches.
+        let referrers = db.referrers_through(e, |a| on_delete(schema, a) != OnDelete::Reject);
+        scanned.and(referrers).map(|referrers| Links { facts, referrers })
+    }
+
+    fn size(&self) -> usize {
+        1 + self.facts.len() + self.referrers.len()
+    }
+
+    /// Adds the components, and if `with_cascades` the entities that the deletion may cascade to.
+    fn add_dependents(&self, schema: &Schema, with_cascades: bool, dependents: &mut Vec<EntityId>) {
+        dependents.extend(self.facts.iter().filter_map(|(a, value)| match value {
+            Value::Ref(part) if schema.attribute(*a)?.component => Some(*part),
+            _ => None,
+        }));
+        let cascades = |a: AttrId| with_cascades && on_delete(schema, a) == OnDelete::Cascade;
+        dependents.extend(self.referrers.iter().filter(|(a, ..)| cascades(*a)).map(|(_, e, _)| *e));
     }
 }
 

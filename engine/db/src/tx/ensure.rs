@@ -3,6 +3,7 @@
 //!
 //! The specs, their predicates and whether they are always enforced are read from db-before.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, Symbol};
@@ -16,7 +17,9 @@ use crate::datoms::value::Value;
 use crate::identify::show;
 use crate::schema::Schema;
 use crate::schema::bootstrap::attr;
+use crate::segment::attempt::outside_attempt;
 use crate::transaction::TxBody;
+use crate::tx::ahead::each;
 use crate::tx::functions::{Caller, Function, ident_of};
 use crate::tx::op::Ensure;
 use crate::tx::paths::Place;
@@ -39,19 +42,18 @@ pub(super) fn ensure(
     places: &FactPlaces,
     caller: &Caller<'_>,
 ) -> Result<()> {
+    let after = OnceCell::new();
     let mut ensurer = Ensurer {
         db,
         schema,
         body,
         places,
         caller,
-        after: None,
+        after: &after,
         refusals: Refusals::default(),
         done: FxHashSet::default(),
     };
-    for request in ensures {
-        ensurer.entity(request.subject, request.spec, Some(request.place))?;
-    }
+    ensurer.each(ensures, |it, request| it.entity(request.subject, request.spec, Some(request.place)))?;
     ensurer.always()?;
     ensurer.refusals.finish()
 }
@@ -64,13 +66,28 @@ struct Ensurer<'a> {
     places: &'a FactPlaces,
     caller: &'a Caller<'a>,
     /// db-after, built when the first predicate needs it
-    after: Option<Db>,
+    after: &'a OnceCell<Db>,
     refusals: Refusals,
     /// the pairs of entity and spec already checked
     done: FxHashSet<(EntityId, EntityId)>,
 }
 
 impl Ensurer<'_> {
+    fn each<X: Copy>(
+        &mut self,
+        items: impl IntoIterator<Item = X>,
+        check: impl Fn(&mut Ensurer<'_>, X) -> Result<()>,
+    ) -> Result<()> {
+        let Ensurer { db, schema, body, places, caller, after, .. } = *self;
+        let hint = |item: &X| {
+            caller.ahead(&|caller| {
+                let (refusals, done) = Default::default();
+                drop(check(&mut Ensurer { db, schema, body, places, caller, after, refusals, done }, *item));
+            });
+        };
+        each(db, items, hint, |item| check(self, item))
+    }
+
     /// Checks every entity that the transaction changes against each always-enforced spec that applies to it.
     fn always(&mut self) -> Result<()> {
         let schema = self.schema;
@@ -80,11 +97,10 @@ impl Ensurer<'_> {
         let changed = self.changed();
         for (ident, spec) in schema.checks.always() {
             let Some(attribute) = schema.attribute_of(ident) else { continue };
-            for &e in &changed {
-                if self.has(e, attribute.id)? {
-                    self.entity(e, *spec, None)?;
-                }
-            }
+            self.each(&changed, |it, &e| match it.has(e, attribute.id)? {
+                true => it.entity(e, *spec, None),
+                false => Ok(()),
+            })?;
         }
         Ok(())
     }
@@ -130,15 +146,16 @@ impl Ensurer<'_> {
         Ok(())
     }
 
-    fn predicate(&mut self, e: EntityId, spec: EntityId, name: &Symbol) -> Result<()> {
-        let after = match self.after.take() {
+    fn predicate(&self, e: EntityId, spec: EntityId, name: &Symbol) -> Result<()> {
+        let after = match self.after.get() {
             Some(after) => after,
-            None => self.db.fork().apply(self.body)?,
+            None => {
+                let after = outside_attempt(|| self.db.fork().apply(self.body))?;
+                self.after.get_or_init(|| after)
+            }
         };
         let function = Function::find(self.db, &ident_of(name))?;
-        let answer = self.caller.ask(&after, name, function.as_ref(), &[Edn::long(e.as_long())]);
-        self.after = Some(after);
-        let answer = answer?;
+        let answer = self.caller.ask(after, name, function.as_ref(), &[Edn::long(e.as_long())])?;
         if passes(&answer) {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;
 
 use crate::Result;
+use crate::database::filtered_scan::to_the_end;
 use crate::database::{Db, Point};
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::{Datom, DatomRef};
@@ -17,6 +18,7 @@ use crate::schema::TupleKind;
 use crate::schema::built_in::attr;
 use crate::transaction::TxBody;
 use crate::tx::Limits;
+use crate::tx::ahead::each;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::Refusals;
 use crate::tx::settle;
@@ -111,16 +113,23 @@ pub(crate) fn end_excised(db: &Db, datoms: &mut Vec<Datom>) -> Result<()> {
     }
     let whole = db.with_excised();
     let mut ended = Vec::new();
-    for datom in datoms.iter().filter(|datom| datom.added) {
-        if !is_stored(&whole, datom)? {
-            continue;
-        }
-        let start = datoms.partition_point(|other| (other.e, other.a) < (datom.e, datom.a));
-        let mut own = datoms[start..].iter().take_while(|other| (other.e, other.a) == (datom.e, datom.a));
-        if !own.any(|other| !other.added && other.v == datom.v) {
-            ended.push(Datom { added: false, ..datom.clone() });
-        }
-    }
+    let assertions = datoms.iter().filter(|datom| datom.added);
+    each(
+        db,
+        assertions,
+        |datom| drop(is_stored(&whole, datom)),
+        |datom| {
+            if !is_stored(&whole, datom)? {
+                return Ok(());
+            }
+            let start = datoms.partition_point(|other| (other.e, other.a) < (datom.e, datom.a));
+            let mut own = datoms[start..].iter().take_while(|other| (other.e, other.a) == (datom.e, datom.a));
+            if !own.any(|other| !other.added && other.v == datom.v) {
+                ended.push(Datom { added: false, ..datom.clone() });
+            }
+            Ok(())
+        },
+    )?;
     if !ended.is_empty() {
         datoms.extend(ended);
         settle::sort(datoms);
@@ -280,18 +289,26 @@ impl ExcisionRequest<'_> {
         found.insert(target);
         while let Some(owner) = next.pop() {
             let goes = |a: AttrId| owner != target || first.is_empty() || first.contains(&a.entity());
-            let mut scan = past.scan(&Range::entity(owner), Columns::ALL);
+            let mut scan = to_the_end(past.scan(&Range::entity(owner), Columns::ALL));
             while scan.next(&mut batch)? {
-                for row in 0..batch.rows {
+                let parts = (0..batch.rows).filter_map(|row| {
                     let (a, t) = (AttrId(batch.a[row]), T(batch.t[row]));
-                    let ValueRef::Ref(part) = batch.v.get(row) else { continue };
-                    let is_part =
-                        t < before && self.is_component(a) && goes(a) && part.partition() != Partition::DB;
-                    if is_part && !found.contains(&part) && !self.is_of_others(part, &found)? {
-                        found.insert(part);
-                        next.push(part);
-                    }
-                }
+                    let ValueRef::Ref(part) = batch.v.get(row) else { return None };
+                    let is_part = t < before && self.is_component(a) && goes(a);
+                    (is_part && part.partition() != Partition::DB).then_some(part)
+                });
+                each(
+                    self.db,
+                    parts,
+                    |part| drop(self.db.referrers(*part)),
+                    |part| {
+                        if !found.contains(&part) && !self.is_of_others(part, &found)? {
+                            found.insert(part);
+                            next.push(part);
+                        }
+                        Ok(())
+                    },
+                )?;
             }
         }
         found.remove(&target);

@@ -1,6 +1,7 @@
 //! The first stage: converts forms to operations. It expands maps, nested maps and functions, and resolves attributes,
 //! idents and lookup refs against db-before. Tempids remain unresolved.
 
+mod ahead;
 mod call;
 mod declare;
 mod function;
@@ -31,6 +32,7 @@ use crate::tx::paths::{Paths, Place, Step};
 use crate::tx::refusal::{Refusals, attribute_name};
 use crate::tx::revert::SchemaChanges;
 use crate::tx::temp::Affinity;
+use ahead::Lookahead;
 
 /// The size of a datom excluding its strings, in bytes, for the size limit.
 pub(super) const DATOM_BYTES: usize = 16;
@@ -46,33 +48,25 @@ pub(super) fn expand(
     made: &mint::NewAttributes,
     caller: &Caller<'_>,
 ) -> Result<(Expanded, Deletions)> {
-    let mut expander = Expander {
-        db: caller.readable(db),
-        whole: db,
-        schema: db.schema(),
-        mint: AttributeMint::new(db, made),
-        context,
-        caller,
-        t: T(db.basis().0 + 1),
-        out: Expanded::default(),
-        deletions: Deletions::default(),
-        reverts: BTreeMap::new(),
-        here: FormPosition { place: Paths::form(0), attribute: None },
-        bytes: 0,
-        nesting: 0,
-        in_function: false,
-    };
+    let lookahead = Lookahead::new();
+    let mut expander = Expander::new(db, context, made, caller, &lookahead);
     let mut refusals = Refusals::default();
     let forms = forms_of(tx_data)?;
     expander.out.ops.reserve(forms.len());
     expander.out.paths = Paths::new(forms.len());
-    for (index, form) in forms.iter().enumerate() {
-        expander.here = FormPosition { place: Paths::form(index as u32), attribute: None };
-        if let Err(error) = expander.form(form) {
-            refusals.note(expander.placed(error, form))?;
-            (expander.nesting, expander.in_function) = (0, false);
-        }
-    }
+    expander.each(
+        forms.iter().enumerate(),
+        |copy, (_, form)| copy.form(form),
+        |expander, (index, form)| {
+            expander.here = FormPosition { place: Paths::form(index as u32), attribute: None };
+            if let Err(error) = expander.form(form) {
+                refusals.note(expander.placed(error, form))?;
+                (expander.nesting, expander.in_function) = (0, false);
+            }
+            lookahead.find_after_miss(expander.db, &forms[index + 1..]);
+            Ok(())
+        },
+    )?;
     refusals.finish()?;
     expander.expand_reverts(forms)?;
     Ok((expander.out, expander.deletions))
@@ -114,6 +108,7 @@ struct Expander<'a> {
     mint: AttributeMint<'a>,
     context: &'a Context<'a>,
     caller: &'a Caller<'a>,
+    lookahead: &'a Lookahead,
     /// the t of the transaction
     t: T,
     out: Expanded,
@@ -130,6 +125,32 @@ struct Expander<'a> {
 }
 
 impl<'a> Expander<'a> {
+    fn new(
+        db: &'a Db,
+        context: &'a Context<'a>,
+        made: &'a mint::NewAttributes,
+        caller: &'a Caller<'a>,
+        lookahead: &'a Lookahead,
+    ) -> Expander<'a> {
+        Expander {
+            db: caller.readable(db),
+            whole: db,
+            schema: db.schema(),
+            mint: AttributeMint::new(db, made),
+            context,
+            caller,
+            lookahead,
+            t: T(db.basis().0 + 1),
+            out: Expanded::default(),
+            deletions: Deletions::default(),
+            reverts: BTreeMap::new(),
+            here: FormPosition { place: Paths::form(0), attribute: None },
+            bytes: 0,
+            nesting: 0,
+            in_function: false,
+        }
+    }
+
     fn form(&mut self, form: &Edn) -> Result<()> {
         match &form.node {
             Node::Vector(parts) | Node::List(parts) => self.list(form, parts),

@@ -21,6 +21,9 @@ use crate::tx::refusal::ends_the_stage;
 /// The prefix of tempids that functions generate. Users would not write it, and the report omits such tempids.
 pub(super) const NEW_TEMPID: &str = "\u{1}new ";
 
+/// The calls that run ahead of their turn share the fuel limit divided by this, so that they add little time.
+const SPARE_FUEL_SHARE: u64 = 4;
+
 /// Stored functions, which the query engine evaluates.
 pub trait Functions: Sync {
     /// Checks that the map `body` is a valid function for `db`.
@@ -40,6 +43,12 @@ pub trait Functions: Sync {
     /// # Errors
     /// `UNKNOWN_FUNCTION` if the name is neither stored nor built in; any error in the function; `FUEL_EXHAUSTED`.
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn>;
+
+    /// Calls `run` with functions whose calls leave no trace, to learn which segments a later call will read.
+    #[doc(hidden)]
+    fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
+        run(&NoFunctions);
+    }
 }
 
 /// A stored function.
@@ -182,6 +191,8 @@ pub(super) struct Caller<'a> {
     pub(super) actor: Option<&'a Actor>,
     pub(super) guard: Option<Guard<'a>>,
     pub(super) fuel: Fuel,
+    /// the fuel that is left for [`Caller::ahead`]
+    spare_fuel: Cell<u64>,
     tempids: Cell<u64>,
 }
 
@@ -192,7 +203,19 @@ impl<'a> Caller<'a> {
         guard: Option<Guard<'a>>,
     ) -> Caller<'a> {
         let fuel = Fuel::new(context.limits.fuel);
-        Caller { functions: context.functions, actor, guard, fuel, tempids: Cell::new(0) }
+        let spare_fuel = Cell::new(context.limits.fuel / SPARE_FUEL_SHARE);
+        Caller { functions: context.functions, actor, guard, fuel, spare_fuel, tempids: Cell::new(0) }
+    }
+
+    /// Calls `hint` with a copy of this caller, whose calls do not affect the transaction.
+    pub(super) fn ahead(&self, hint: &dyn Fn(&Caller<'_>)) {
+        self.functions.ahead(&|functions| {
+            let (spare, tempids) = (self.spare_fuel.get(), Cell::new(0));
+            let (fuel, spare_fuel) = (Fuel::new(spare), Cell::new(spare));
+            let copy = Caller { functions, actor: self.actor, guard: self.guard, fuel, spare_fuel, tempids };
+            hint(&copy);
+            self.spare_fuel.set(copy.fuel.left().saturating_sub(spare.saturating_sub(copy.spare_fuel.get())));
+        });
     }
 
     /// The part of db-before that the caller can read.

@@ -12,6 +12,7 @@ use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
 use crate::identify::show;
 use crate::schema::TupleKind;
+use crate::tx::ahead::each;
 use crate::tx::functions::{Caller, Function, ident_of};
 use crate::tx::op::ResolvedFact;
 use crate::tx::paths::Paths;
@@ -26,12 +27,9 @@ pub(super) fn check(db: &Db, facts: &[ResolvedFact], paths: &Paths, caller: &Cal
     if db.schema().checks.predicates().is_empty() {
         return Ok(());
     }
-    let mut asking = PredicateChecks::new(db, caller);
-    for fact in facts.iter().filter(|fact| fact.added) {
-        let placed = |error| paths.placed(db, error, fact.place, Some(fact.a));
-        asking.ask(fact.e, fact.a, &fact.v, &placed)?;
-    }
-    asking.refusals.finish()
+    PredicateChecks::run(db, caller, facts.iter().filter(|fact| fact.added), |asking, fact| {
+        asking.ask(fact.e, fact.a, &fact.v, &|error| paths.placed(db, error, fact.place, Some(fact.a)))
+    })
 }
 
 /// Evaluates the predicates of composites on the values derived from their members.
@@ -49,12 +47,10 @@ pub(super) fn check_composites(
     if composites.is_empty() {
         return Ok(());
     }
-    let mut asking = PredicateChecks::new(db, caller);
-    for datom in datoms.iter().filter(|datom| datom.added && composites.contains(&datom.a)) {
-        let placed = |error| places.of_datom(db, error, datom);
-        asking.ask(datom.e, datom.a, &datom.v, &placed)?;
-    }
-    asking.refusals.finish()
+    let derived = datoms.iter().filter(|datom| datom.added && composites.contains(&datom.a));
+    PredicateChecks::run(db, caller, derived, |asking, datom| {
+        asking.ask(datom.e, datom.a, &datom.v, &|error| places.of_datom(db, error, datom))
+    })
 }
 
 fn is_composite(db: &Db, a: AttrId) -> bool {
@@ -73,6 +69,20 @@ struct PredicateChecks<'a> {
 impl<'a> PredicateChecks<'a> {
     fn new(db: &'a Db, caller: &'a Caller<'a>) -> PredicateChecks<'a> {
         PredicateChecks { db, caller, refusals: Refusals::default(), known: FxHashMap::default() }
+    }
+
+    /// Checks all `items`, and returns the highest-priority error.
+    fn run<X: Copy>(
+        db: &'a Db,
+        caller: &'a Caller<'a>,
+        items: impl Iterator<Item = X>,
+        check: impl Fn(&mut PredicateChecks<'_>, X) -> Result<()>,
+    ) -> Result<()> {
+        let mut asking = PredicateChecks::new(db, caller);
+        let hint =
+            |item: &X| caller.ahead(&|caller| drop(check(&mut PredicateChecks::new(db, caller), *item)));
+        each(db, items, hint, |item| check(&mut asking, item))?;
+        asking.refusals.finish()
     }
 
     fn ask(&mut self, e: EntityId, a: AttrId, v: &Value, placed: &dyn Fn(Error) -> Error) -> Result<()> {

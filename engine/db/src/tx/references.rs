@@ -3,11 +3,14 @@
 //! That holds before the transaction, so only three things can break it: a new reference, a target that loses its
 //! identifying attribute, and a new rule. Only the last reads more than the entities that the transaction changes.
 
+use std::cell::OnceCell;
+
 use annals_edn::{Code, Error, Subcode};
 use rustc_hash::FxHashSet;
 
 use crate::Result;
 use crate::database::Db;
+use crate::database::filtered_scan::{Scan, to_the_end};
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::range::{Batch, Columns, Range};
@@ -15,9 +18,13 @@ use crate::datoms::value::{Value, ValueRef, ValueType};
 use crate::schema::Schema;
 use crate::schema::bootstrap::attr;
 use crate::transaction::TxBody;
+use crate::tx::ahead::{check_each, each};
 use crate::tx::ensure::has_after;
 use crate::tx::guard::any_fact;
 use crate::tx::places::FactPlaces;
+
+/// The number of targets that the check of a new rule collects before it reads them.
+const TARGETS_PER_BATCH: usize = 1 << 14;
 
 /// The state after one transaction.
 struct After<'a> {
@@ -57,44 +64,51 @@ impl After<'_> {
     /// Under a policy, a hidden reference that is asserted again counts as new, so that the outcome does not reveal it.
     fn check_asserted(&self) -> Result<()> {
         let mut found = FxHashSet::default();
-        for fact in self.places.facts().iter().filter(|fact| fact.added) {
-            let Value::Ref(target) = fact.v else { continue };
-            let Some(rule) = self.schema.reference_rule(fact.a) else { continue };
-            if found.contains(&(target, rule.target)) || self.exists(target, rule.target)? {
-                found.insert((target, rule.target));
-            } else if self.readable.holds(fact.e, fact.a, &fact.v.as_ref())?.is_none() {
-                let (name, kind) = (self.name(fact.a), self.lack(rule.target));
-                let message = format!("{name} refers to entity {target}, which {kind}");
-                let error = Error::of_subcode(Subcode::ReferenceNotFound, message)
-                    .with("attribute", name)
-                    .with("entity", fact.e)
-                    .with("value", target);
-                return Err(self.places.paths().placed(self.db, error, fact.place, Some(fact.a)));
-            }
-        }
-        Ok(())
+        let checked = self.places.facts().iter().filter(|fact| fact.added).filter_map(|fact| {
+            let Value::Ref(target) = fact.v else { return None };
+            Some((fact, target, self.schema.reference_rule(fact.a)?.target))
+        });
+        each(
+            self.db,
+            checked,
+            |(_, target, kind)| drop(self.exists(*target, *kind)),
+            |(fact, target, kind)| {
+                if found.contains(&(target, kind)) || self.exists(target, kind)? {
+                    found.insert((target, kind));
+                } else if self.readable.holds(fact.e, fact.a, &fact.v.as_ref())?.is_none() {
+                    let (name, kind) = (self.name(fact.a), self.lack(kind));
+                    let message = format!("{name} refers to entity {target}, which {kind}");
+                    let error = Error::of_subcode(Subcode::ReferenceNotFound, message)
+                        .with("attribute", name)
+                        .with("entity", fact.e)
+                        .with("value", target);
+                    return Err(self.places.paths().placed(self.db, error, fact.place, Some(fact.a)));
+                }
+                Ok(())
+            },
+        )
     }
 
     fn check_retracted(&self) -> Result<()> {
         if self.body.datoms.iter().all(|datom| datom.added) {
             return Ok(());
         }
-        let mut rules: Option<Vec<(Option<AttrId>, AttrId)>> = None;
-        for datoms in self.body.datoms.chunk_by(|x, y| x.e == y.e) {
+        let rules = OnceCell::new();
+        check_each(self.db, self.body.datoms.chunk_by(|x, y| x.e == y.e), |datoms| {
             let e = datoms[0].e;
             let emptied =
                 datoms.chunk_by(|x, y| x.a == y.a).filter(|same| same.iter().all(|datom| !datom.added));
             let may_be_gone = datoms.iter().all(|datom| !datom.added);
             for kind in emptied.map(|same| Some(same[0].a)).chain(may_be_gone.then_some(None)) {
-                let rules = rules.get_or_insert_with(|| self.rules_by_target());
+                let rules = rules.get_or_init(|| self.rules_by_target());
                 let rules = &rules[rules.partition_point(|(target, _)| *target < kind)..];
                 let rules = &rules[..rules.partition_point(|(target, _)| *target == kind)];
                 if !rules.is_empty() && !self.exists(e, kind)? {
-                    rules.iter().try_for_each(|(_, a)| self.check_unreferenced(e, *a))?;
+                    check_each(self.db, rules, |(_, a)| self.check_unreferenced(e, *a))?;
                 }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Each checked attribute after its target, ascending.
@@ -110,10 +124,15 @@ impl After<'_> {
     /// Under a policy, the error does not name the referring entity, because that may be hidden.
     fn check_unreferenced(&self, target: EntityId, a: AttrId) -> Result<()> {
         let mut referrer = None;
-        self.visit_remaining(&Range::attr_value(a, Value::Ref(target)), a, |e, _| {
-            referrer = Some(e);
-            Ok(true)
-        })?;
+        self.visit_remaining(
+            &Range::attr_value(a, Value::Ref(target)),
+            a,
+            |scan| scan,
+            |e, _| {
+                referrer = Some(e);
+                Ok(true)
+            },
+        )?;
         let Some(referrer) = referrer else { return Ok(()) };
         let (name, named) = (self.name(a), Some(referrer).filter(|_| !self.is_guarded));
         let by = named.map_or_else(|| name.clone(), |e| format!("{name} of entity {e}"));
@@ -132,24 +151,38 @@ impl After<'_> {
             if before.is_some_and(|before| before == kind || kind.is_none()) {
                 continue;
             }
-            let mut last = None;
-            self.visit_remaining(&Range::attr_by_value(a), a, |e, target| {
-                if last.replace(target) == Some(target) || self.exists(target, kind)? {
-                    return Ok(false);
+            let (mut last, mut batch) = (None, Vec::new());
+            let check = |batch: &mut Vec<_>| {
+                check_each(self.db, batch.drain(..), |(e, target)| self.check_target((e, a, target), kind))
+            };
+            self.visit_remaining(&Range::attr_by_value(a), a, to_the_end, |e, target| {
+                if last.replace(target) != Some(target) {
+                    batch.push((e, target));
                 }
-                let (name, kind) = (self.name(a), self.lack(kind));
-                let message =
-                    format!("cannot check {name}: entity {e} refers to entity {target}, which {kind}");
-                let error = Error::new(Code::InvalidAlterAttribute, message)
-                    .with("attribute", name)
-                    .with("error", "REFERENCE_NOT_FOUND")
-                    .with("entity", e)
-                    .with("value", target)
-                    .hint("retract or correct such references first; 'annals schema diff' lists them");
-                Err(self.places.of_entity(self.db, error, a.entity()))
+                if batch.len() == TARGETS_PER_BATCH {
+                    check(&mut batch)?;
+                }
+                Ok(false)
             })?;
+            check(&mut batch)?;
         }
         Ok(())
+    }
+
+    /// Checks an existing reference against a new rule.
+    fn check_target(&self, (e, a, target): (EntityId, AttrId, EntityId), kind: Option<AttrId>) -> Result<()> {
+        if self.exists(target, kind)? {
+            return Ok(());
+        }
+        let (name, kind) = (self.name(a), self.lack(kind));
+        let message = format!("cannot check {name}: entity {e} refers to entity {target}, which {kind}");
+        let error = Error::new(Code::InvalidAlterAttribute, message)
+            .with("attribute", name)
+            .with("error", "REFERENCE_NOT_FOUND")
+            .with("entity", e)
+            .with("value", target)
+            .hint("retract or correct such references first; 'annals schema diff' lists them");
+        Err(self.places.of_entity(self.db, error, a.entity()))
     }
 
     /// Visits the entity and the target of the references in `range` that the transaction keeps, until `visit` returns true.
@@ -157,13 +190,14 @@ impl After<'_> {
         &self,
         range: &Range,
         a: AttrId,
+        hinted: fn(Scan<'_>) -> Scan<'_>,
         mut visit: impl FnMut(EntityId, EntityId) -> Result<bool>,
     ) -> Result<()> {
         if self.db.schema().attribute(a).is_none() {
             return Ok(());
         }
         let (mut scan, mut batch) =
-            (self.db.scan(range, Columns::E.with(Columns::V)), Batch::new(Some(ValueType::Ref)));
+            (hinted(self.db.scan(range, Columns::E.with(Columns::V))), Batch::new(Some(ValueType::Ref)));
         while scan.next(&mut batch)? {
             for row in 0..batch.rows {
                 let (e, ValueRef::Ref(target)) = (EntityId(batch.e[row]), batch.v.get(row)) else { continue };

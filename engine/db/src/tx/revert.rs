@@ -21,6 +21,7 @@ use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 use crate::schema::{Cardinality, Schema};
+use crate::tx::ahead::check_each;
 use crate::tx::functions::Caller;
 use crate::tx::guard::Guard;
 use crate::tx::settle::{self, members};
@@ -111,15 +112,15 @@ impl Revert {
 
     /// A restored value must not replace a hidden one. This reveals no more than `:db/cas` with nil does.
     fn check_hidden_values(&self, whole: &Db, guard: &Guard<'_>) -> Result<()> {
-        for field in self.fields() {
-            let [old @ Datom { added: false, .. }] = field else { continue };
+        check_each(whole, self.fields(), |field| {
+            let [old @ Datom { added: false, .. }] = field else { return Ok(()) };
             if whole.schema().attribute(old.a).is_some_and(|it| it.cardinality == Cardinality::One) {
                 guard.check_swap(whole, (old.e, old.a, old.v.clone()), true).map_err(|error| {
                     if error.code() == Code::PolicyDenied { denied(self.t) } else { error }
                 })?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// The entities in `todo`, and the components that the transaction created for them. `datoms` are sorted.

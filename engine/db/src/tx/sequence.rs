@@ -244,6 +244,10 @@ impl Functions for SharedFuel<'_> {
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn> {
         self.charging(call, |call| self.functions.ask(name, function, call))
     }
+
+    fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
+        self.functions.ahead(run);
+    }
 }
 
 /// Whether the entity of `datom`, or one that it refers to, satisfies `test`.

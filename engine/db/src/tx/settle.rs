@@ -19,6 +19,7 @@ use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
 use crate::datoms::value::Value;
 use crate::schema::{Attribute, Cardinality};
+use crate::tx::ahead::{check_each, each};
 use crate::tx::op::ResolvedFact;
 use crate::tx::paths::Paths;
 use crate::tx::places::FactPlaces;
@@ -41,26 +42,35 @@ pub(super) fn settle(
     paths: Paths,
 ) -> Result<(Vec<Datom>, FactPlaces)> {
     facts.compact().sort_by_key(|fact| (fact.e, fact.a));
+    let fresh = NewEntities { unused: unused_explicit_ids(db, &facts)?, ..NewEntities::of(db) };
     let mut settler = Settler {
         db,
         readable,
         t: T(db.basis().0 + 1),
         paths: &paths,
-        fresh: NewEntities { unused: unused_explicit_ids(db, &facts)?, ..NewEntities::of(db) },
+        fresh: &fresh,
         datoms: Vec::with_capacity(facts.len()),
         refusals: Refusals::default(),
     };
     let mut composites = composite::TouchedComposites::new(db.schema());
-    let mut rest = facts.as_mut_slice();
-    while let Some(first) = rest.first() {
-        let (e, a) = (first.e, first.a);
-        let len = rest.iter().take_while(|fact| fact.e == e && fact.a == a).count();
-        let (group, after) = rest.split_at_mut(len);
-        settler.group(e, a, group)?;
-        composites.touch(e, a);
-        rest = after;
-    }
-    let Settler { mut datoms, refusals, fresh, .. } = settler;
+    let read = |fact: &ResolvedFact| match db.schema().attribute(fact.a).filter(|_| !fresh.has(fact.e)) {
+        Some(attribute) => {
+            stored(if fact.added { db } else { readable }, fact.e, attribute, &fact.v).map(drop)
+        }
+        None => Ok(()),
+    };
+    let groups = facts.chunk_by_mut(|x, y| x.e == y.e && x.a == y.a);
+    each(
+        db,
+        groups,
+        |group| drop(check_each(db, group.iter(), read)),
+        |group| {
+            let (e, a) = (group[0].e, group[0].a);
+            composites.touch(e, a);
+            settler.group(e, a, group)
+        },
+    )?;
+    let Settler { mut datoms, refusals, .. } = settler;
     refusals.finish()?;
     composites.follow(db, &fresh, &mut datoms)?;
     Ok((datoms, FactPlaces::new(facts, paths)))
@@ -124,7 +134,7 @@ struct Settler<'a> {
     readable: &'a Db,
     paths: &'a Paths,
     t: T,
-    fresh: NewEntities,
+    fresh: &'a NewEntities,
     datoms: Vec<Datom>,
     refusals: Refusals,
 }
@@ -169,12 +179,20 @@ impl Settler<'_> {
         if facts.is_empty() || self.fresh.has(e) {
             return Ok(gone);
         }
-        for fact in facts {
-            let Some(stored) = stored(self.readable, e, attribute, &fact.v)? else { continue };
-            if gone.insert(stored.clone()) {
-                self.emit(e, attribute.id, stored, false);
-            }
-        }
+        let db = self.readable;
+        each(
+            db,
+            facts.iter(),
+            |fact| drop(stored(db, e, attribute, &fact.v)),
+            |fact| {
+                if let Some(stored) = stored(db, e, attribute, &fact.v)?
+                    && gone.insert(stored.clone())
+                {
+                    self.emit(e, attribute.id, stored, false);
+                }
+                Ok(())
+            },
+        )?;
         Ok(gone)
     }
 
@@ -184,16 +202,19 @@ impl Settler<'_> {
         facts: &mut [ResolvedFact],
         gone: &FxHashSet<Value>,
     ) -> Result<()> {
-        let mut last: Option<&Value> = None;
-        for fact in facts.iter() {
-            let again = last.is_some_and(|last| last.identical(&fact.v));
-            last = Some(&fact.v);
-            if again || (!self.fresh.has(fact.e) && self.holds(attribute, fact, gone)?) {
-                continue;
-            }
-            self.emit(fact.e, fact.a, fact.v.clone(), true);
-        }
-        Ok(())
+        let (db, mut last) = (self.db, None::<&Value>);
+        each(
+            db,
+            facts.iter(),
+            |fact| drop(stored(db, fact.e, attribute, &fact.v)),
+            |fact| {
+                let again = last.replace(&fact.v).is_some_and(|last| last.identical(&fact.v));
+                if !again && (self.fresh.has(fact.e) || !self.holds(attribute, fact, gone)?) {
+                    self.emit(fact.e, fact.a, fact.v.clone(), true);
+                }
+                Ok(())
+            },
+        )
     }
 
     /// True if the fact is already current; otherwise retracts the value that it replaces.

@@ -10,6 +10,7 @@ mod properties;
 mod references;
 mod refusals;
 mod reverts;
+mod round_trips;
 mod schema;
 mod sequences;
 mod upsert;

@@ -69,26 +69,48 @@ fn invalid(sigil: char, token: &str, span: Span) -> Error {
 /// are not allowed, because names that look the same must be equal.
 #[must_use]
 pub fn is_name(text: &str) -> bool {
-    let letters = text.bytes().all(|byte| byte >= 0x80 || is_name_byte(byte));
-    let visible = text.is_ascii() || text.chars().all(|c| c.is_ascii() || !is_invisible(c));
-    letters && visible && has_name_shape(text)
-}
-
-fn is_name_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b".*+!-_?$%&=<>|'#:/".contains(&byte)
-}
-
-fn has_name_shape(text: &str) -> bool {
-    if text.is_empty() || text.ends_with(':') || text.contains("::") {
-        return false;
+    match text.bytes().map(|byte| u64::from(CLASSES[usize::from(byte)])).sum() {
+        0 => !text.is_empty(),
+        1 => text == "/" || !text.starts_with('/') && !text.ends_with('/'),
+        _ => is_unusual_name(text),
     }
-    match text.split_once('/') {
-        None | Some(("", "")) => true,
-        Some((namespace, name)) => {
-            !namespace.is_empty() && !name.is_empty() && (name == "/" || !name.contains('/'))
+}
+
+fn is_unusual_name(text: &str) -> bool {
+    let (mut slashes, mut before) = (0, 0);
+    for byte in text.bytes() {
+        if CLASSES[usize::from(byte)] == INVALID || byte == b':' && before == b':' {
+            return false;
         }
+        (slashes, before) = (slashes + usize::from(byte == b'/'), byte);
     }
+    let has_parts = match slashes {
+        0 => !text.is_empty(),
+        1 => text == "/" || !text.starts_with('/') && before != b'/',
+        2 => text.ends_with("//") && !text.starts_with('/'),
+        _ => false,
+    };
+    has_parts && before != b':' && (text.is_ascii() || text.chars().all(|c| c.is_ascii() || !is_invisible(c)))
 }
+
+/// The class of a byte that no name has.
+const INVALID: u8 = 3;
+
+/// The class of each byte: 0 if it can be anywhere in a name, 1 for the slash, 2 if other rules apply to it, or [`INVALID`].
+static CLASSES: [u8; 256] = {
+    let (mut classes, mut at) = ([0; 256], 0);
+    while at < classes.len() {
+        classes[at] = match at as u8 {
+            b'/' => 1,
+            b':' | 0x80.. => 2,
+            b'!' | b'#'..=b'\'' | b'*' | b'+' | b'-'..=b'9' | b'<'..=b'?' => 0,
+            b'A'..=b'Z' | b'_' | b'a'..=b'z' | b'|' => 0,
+            _ => INVALID,
+        };
+        at += 1;
+    }
+    classes
+};
 
 /// Whether a character is invisible, renders as a space, or changes the direction of the surrounding text.
 pub(crate) fn is_invisible(c: char) -> bool {

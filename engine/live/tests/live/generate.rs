@@ -15,7 +15,7 @@ const DEFINITIONS: &str = "[
  {:u 0 :db/ident :the/one}]";
 
 /// Queries for what the generators of the query engine leave out. `#U` is a value of `:u`, and `#T` is a t.
-const QUERIES: [&str; 30] = [
+const QUERIES: [&str; 40] = [
     "[:find (pull ?e [*]) :where [?e :u]]",
     "[:find ?e (pull ?e [:l {:m [:s {:r [:i]}]}]) :where [?e :l]]",
     "[:find (pull ?e [:u {:_r [:l]} :_m]) :where [?e :u ?u] [(< ?u 7)]]",
@@ -46,6 +46,16 @@ const QUERIES: [&str; 30] = [
     "[:find ?x :where (or-join [?x] [?x :b true] (and [?e :u #U] [?e :s ?x]))]",
     "[:find ?e :where [?e :u] (not-join [?e] [?o :r ?e] [?o :l])]",
     "[:find ?e ?n :where [?e :l ?n] [(>= ?n 1)] [(< ?n 3)]]",
+    "[:find ?e ?n :where [?e :u] (optional [?e :r ?x] [?x :l ?n])]",
+    "[:find ?u (count ?o) (sum ?n) :where [?e :u ?u] (optional [?o :r ?e] [?o :l ?n])]",
+    "[:find ?e ?n :where [?e :u] (optional [?e :l ?n]) :order-by ?n :nil-last ?e :limit 4]",
+    "[:find ?e (pull ?x [:l]) :where [?e :u] (optional [?e :r ?x])]",
+    "[:find ?e :where [?e :u] (optional [?e :m ?x]) [(nil? ?x)]]",
+    "[:find ?e :where [?e :u] [(ground #U) ?u] (given ?u [?e :m ?x] [?x :u ?u])]",
+    "[:find ?e ?t :where [?e :l ?n] [(over (sum ?n) :order-by ?e) ?t]]",
+    "[:find ?e ?x :where [?e :m ?x] [(over (row-number) :partition-by ?e :order-by ?x) ?n] [(<= ?n 1)]]",
+    "[:find ?n (percentile 0.5 ?u) :where [?e :l ?n] [?e :u ?u]]",
+    "[:find (pull ?e [:u {[:m :order-by [:l :desc] :limit 2] [:u]}]) :where [?e :m]]",
 ];
 
 const SCOPES: [&str; 6] = [

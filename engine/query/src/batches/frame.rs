@@ -7,6 +7,7 @@
 use annals_db::{Column, DecimalColumn, PackedColumn, Value, ValueRef};
 use annals_edn::{Code, Error};
 
+use crate::batches::nils::{OptionalColumn, is_typed};
 use crate::values::datum::{Datum, DatumColumn, Sharing};
 use crate::values::variable::{VarId, VarSet};
 
@@ -22,6 +23,8 @@ pub(crate) enum FrameColumn {
     Data(DatumColumn),
     /// one decimal per row, each fitting in a machine word
     Decimals(DecimalColumn),
+    /// one stored value or nil per row
+    Optional(Box<OptionalColumn>),
 }
 
 /// The mark of a row in which nothing failed.
@@ -176,6 +179,7 @@ impl DataFrame {
     /// Copies the strings, so that the frame pins no segments.
     pub(crate) fn with_own_texts(mut self) -> DataFrame {
         for col in &mut self.cols {
+            let col = if let FrameColumn::Optional(optional) = col { &mut optional.values } else { col };
             if let FrameColumn::Data(DatumColumn::Stored(texts @ (Column::String(_) | Column::Keyword(_)))) =
                 col
             {
@@ -212,7 +216,16 @@ pub(crate) fn append_col(mine: &mut FrameColumn, left: usize, theirs: FrameColum
         (_, FrameColumn::Absent) => *mine = FrameColumn::Absent,
         (FrameColumn::Data(x), FrameColumn::Data(y)) => append(x, &y),
         (FrameColumn::Decimals(x), FrameColumn::Decimals(y)) => x.rows_mut().extend(y.rows()),
-        (FrameColumn::Decimals(_), _) if right == 0 => {}
+        (FrameColumn::Decimals(_) | FrameColumn::Optional(_), _) if right == 0 => {}
+        (FrameColumn::Optional(x), FrameColumn::Optional(y)) => x.append(*y),
+        (FrameColumn::Optional(x), theirs) if is_typed(&theirs) => {
+            x.append(OptionalColumn::full(theirs, right))
+        }
+        (x, FrameColumn::Optional(y)) if is_typed(x) => {
+            let mut all = OptionalColumn::full(std::mem::take(x), left);
+            all.append(*y);
+            *x = FrameColumn::Optional(Box::new(all));
+        }
         (FrameColumn::Data(x), theirs) => append(x, &materialize(&theirs, right)),
         (_, theirs) => {
             let mut data = materialize(mine, left);
@@ -227,6 +240,9 @@ pub(crate) fn materialize(col: &FrameColumn, rows: usize) -> DatumColumn {
     match col {
         FrameColumn::Data(data) => data.clone(),
         FrameColumn::Decimals(decimals) => decimals.to_column().into(),
+        FrameColumn::Optional(optional) => {
+            DatumColumn::Any((0..optional.places.len()).map(|row| optional.get(row)).collect())
+        }
         FrameColumn::Const(datum @ Datum::Value(value)) if !datum.is_large() => {
             let mut column = Column::of(value.value_type());
             (0..rows).for_each(|_| column.push(value.as_ref()));
@@ -270,6 +286,7 @@ impl FrameColumn {
         match self {
             FrameColumn::Data(data) => FrameColumn::Data(gather(data, rows)),
             FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.gather(rows)),
+            FrameColumn::Optional(optional) => optional.gather(rows),
             other => other.clone(),
         }
     }
@@ -279,7 +296,8 @@ impl FrameColumn {
         match self {
             FrameColumn::Absent | FrameColumn::Const(_) => self.clone(),
             FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.rows()[rows].to_vec().into()),
-            FrameColumn::Data(
+            FrameColumn::Optional(_)
+            | FrameColumn::Data(
                 DatumColumn::Stored(Column::String(_) | Column::Keyword(_)) | DatumColumn::Any(_),
             ) => self.gather(&Vec::from_iter(rows.start as u32..rows.end as u32)),
             FrameColumn::Data(DatumColumn::Stored(column)) => {
@@ -295,6 +313,7 @@ impl FrameColumn {
         match self {
             FrameColumn::Data(data) => data.reserve(more),
             FrameColumn::Decimals(decimals) => decimals.rows_mut().reserve(more),
+            FrameColumn::Optional(optional) => optional.places.reserve(more),
             FrameColumn::Absent | FrameColumn::Const(_) => {}
         }
     }
@@ -304,6 +323,7 @@ impl FrameColumn {
         match self {
             FrameColumn::Data(data) => data.get_ref(i),
             FrameColumn::Decimals(decimals) => Some(decimals.get(i)),
+            FrameColumn::Optional(optional) => optional.values.get_ref(optional.place(i)?),
             FrameColumn::Const(datum) => datum.value().map(Value::as_ref),
             FrameColumn::Absent => None,
         }
@@ -314,6 +334,7 @@ impl FrameColumn {
         match self {
             FrameColumn::Data(data) => data.get(i),
             FrameColumn::Decimals(decimals) => decimals.rows()[i].to_value().into(),
+            FrameColumn::Optional(optional) => optional.get(i),
             FrameColumn::Const(datum) => datum.clone(),
             FrameColumn::Absent => Datum::Nil,
         }
@@ -337,15 +358,20 @@ impl FrameColumn {
     /// True where rows that are equal may differ in scale.
     pub(crate) fn may_have_decimals(&self) -> bool {
         matches!(
-            self,
+            self.without_nils(),
             FrameColumn::Decimals(_)
                 | FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_)))
         )
     }
 
+    /// The values of an optional column, or else this column.
+    pub(crate) fn without_nils(&self) -> &FrameColumn {
+        if let FrameColumn::Optional(optional) = self { &optional.values } else { self }
+    }
+
     /// True if the column has one value per row.
     pub(crate) fn is_data(&self) -> bool {
-        matches!(self, FrameColumn::Data(_) | FrameColumn::Decimals(_))
+        !matches!(self, FrameColumn::Absent | FrameColumn::Const(_))
     }
 
     /// As [`materialize`], without a copy if the column is already materialized.
@@ -363,17 +389,18 @@ impl FrameColumn {
             FrameColumn::Absent | FrameColumn::Const(_) => 0,
             FrameColumn::Data(data) => data.len() * ROW + data.heap_bytes(Sharing::Divided),
             FrameColumn::Decimals(decimals) => decimals.rows().len() * ROW,
+            FrameColumn::Optional(optional) => size_of_val(&optional.places[..]) + optional.values.bytes(),
         }
     }
 
     /// As [`DatumColumn::pinned_bytes`]; 0 for other kinds of columns.
     pub(crate) fn pinned_bytes(&self) -> usize {
-        if let FrameColumn::Data(data) = self { data.pinned_bytes() } else { 0 }
+        if let FrameColumn::Data(data) = self.without_nils() { data.pinned_bytes() } else { 0 }
     }
 
     /// As [`DatumColumn::heap_bytes`]; 0 for other kinds of columns.
     pub(crate) fn heap_bytes(&self, sharing: Sharing) -> usize {
-        if let FrameColumn::Data(data) = self { data.heap_bytes(sharing) } else { 0 }
+        if let FrameColumn::Data(data) = self.without_nils() { data.heap_bytes(sharing) } else { 0 }
     }
 }
 

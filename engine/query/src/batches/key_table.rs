@@ -579,6 +579,12 @@ pub(crate) fn hash_rows(cols: &[&FrameColumn], rows: Range<usize>) -> Vec<u64> {
                     *hash = mix(*hash, hash_datum(datum));
                 }
             }
+            FrameColumn::Optional(_) => {
+                let nil = hash_datum(&Datum::Nil);
+                for (row, hash) in rows.clone().zip(&mut hashes) {
+                    *hash = mix(*hash, col.get_ref(row).as_ref().map_or(nil, hash_ref));
+                }
+            }
             FrameColumn::Const(datum) => {
                 let word = hash_datum(datum);
                 hashes.iter_mut().for_each(|hash| *hash = mix(*hash, word));

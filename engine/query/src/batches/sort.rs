@@ -15,9 +15,10 @@ use annals_db::{Column, Decimal};
 use annals_edn::Error;
 
 use crate::batches::frame::{DataFrame, FrameColumn, selected};
+use crate::batches::nils::OptionalColumn;
 use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::{key_table, radix_sort};
-use crate::values::datum::DatumColumn;
+use crate::values::datum::{Datum, DatumColumn};
 
 /// Up to this many rows are insertion-sorted, because the setup for each key would not pay off.
 const FEW: usize = 16;
@@ -33,12 +34,19 @@ pub(crate) struct SortKey {
     pub descending: bool,
     /// by comparison (numbers by value across types) instead of index order
     pub compared: bool,
+    /// nil is greater than every value, instead of less
+    pub nil_is_greatest: bool,
 }
 
 impl SortKey {
     /// Ascending in index order.
     pub(crate) fn index(column: usize) -> SortKey {
-        SortKey { column, descending: false, compared: false }
+        SortKey { column, descending: false, compared: false, nil_is_greatest: false }
+    }
+
+    /// In the order of `:order-by`.
+    pub(crate) fn compared(column: usize, descending: bool) -> SortKey {
+        SortKey { column, descending, compared: true, nil_is_greatest: false }
     }
 }
 
@@ -429,6 +437,7 @@ impl Sorter<'_> {
 
 /// True for a column in which identical values may print differently. O(n) for decimals.
 pub(crate) fn is_mixed(col: &FrameColumn) -> bool {
+    let col = col.without_nils();
     if let FrameColumn::Decimals(decimals) = col {
         return decimals.common_scale().is_none();
     }
@@ -480,12 +489,26 @@ fn encode(col: &FrameColumn, key: &SortKey, order: &mut [(u64, u32)]) -> Option<
     let exact = match col {
         FrameColumn::Data(DatumColumn::Stored(column)) => encode_stored(column, key, order)?,
         FrameColumn::Decimals(decimals) => encode_decimals(decimals.rows(), order),
+        FrameColumn::Optional(optional) => return encode_optional(optional, key, order),
         _ => return None,
     };
     if key.descending {
         order.iter_mut().for_each(|slot| slot.0 = !slot.0);
     }
     Some(exact)
+}
+
+/// Gives nil the least or the greatest code, which a value may have too.
+fn encode_optional(column: &OptionalColumn, key: &SortKey, order: &mut [(u64, u32)]) -> Option<bool> {
+    let nil = if key.nil_is_greatest == key.descending { 0 } else { u64::MAX };
+    let mut present =
+        Vec::from_iter(order.iter().filter_map(|(_, row)| Some((0, column.place(*row as usize)? as u32))));
+    let exact = !column.has_values() || encode(&column.values, key, &mut present)?;
+    let mut codes = present.iter().map(|(code, _)| *code);
+    for (code, row) in order {
+        *code = column.place(*row as usize).and_then(|_| codes.next()).unwrap_or(nil);
+    }
+    Some(exact && present.iter().all(|(code, _)| *code != nil))
 }
 
 /// Encodes decimals as millionths, truncating or saturating if they do not fit. True if all codes are exact.
@@ -564,7 +587,10 @@ fn compare_values(col: &FrameColumn, key: &SortKey, x: usize, y: usize) -> Order
     match (col.get_ref(x), col.get_ref(y)) {
         (Some(x), Some(y)) if !key.compared => x.cmp_class(&y),
         (Some(x), Some(y)) => crate::values::compare::compare_values(&x, &y),
-        _ if key.compared => crate::values::compare::compare(&col.get(x), &col.get(y)),
+        _ if key.compared => match (col.get(x), col.get(y)) {
+            (x @ Datum::Nil, y) | (x, y @ Datum::Nil) if key.nil_is_greatest => y.cmp_index(&x),
+            (x, y) => crate::values::compare::compare(&x, &y),
+        },
         _ => col.get(x).cmp_index(&col.get(y)),
     }
 }

@@ -85,6 +85,10 @@ impl Functions for Datalog {
             }
         }
     }
+
+    fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
+        super::truncated_pulls::unobserved(|| run(self));
+    }
 }
 
 impl Datalog {

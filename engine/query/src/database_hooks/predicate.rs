@@ -161,6 +161,9 @@ impl DatomPredicate {
         };
         let prepared = compiled.prepare(States::of(present)).map_err(|error| compiled.blamed(error))?;
         let (checked, rows) = (prepared.checked(), compiled.call.rows_input());
+        if checked.query.find_call(Callee::marks_construct).is_some() {
+            return Err(compiled.blamed(unsupported_construct()));
+        }
         let inputs = &checked.query.inputs[rows + 1..];
         // A filter that destructures an argument gets all of them as written, as it did in release ca32940.
         let is_plain =
@@ -399,4 +402,10 @@ impl BoundPredicate {
             _ => Ok(self.keep_entities(db, &[e])? == [true]),
         }
     }
+}
+
+/// A window would see other datoms of the batch, and a missing value must never grant access.
+fn unsupported_construct() -> Error {
+    Error::new(annals_edn::Code::InvalidView, "a filter or a policy cannot use optional, given or a window")
+        .hint("test for a missing value with missing? or not")
 }

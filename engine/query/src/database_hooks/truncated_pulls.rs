@@ -32,6 +32,12 @@ pub fn with_truncated_pulls<T>(work: impl FnOnce() -> T) -> (T, Vec<Error>) {
     (result, found)
 }
 
+/// Runs `work`, and discards its warnings.
+pub(super) fn unobserved(work: impl FnOnce()) {
+    let _outer = Restore(OBSERVED.take());
+    work();
+}
+
 fn observe(warning: Error) {
     OBSERVED.with_borrow_mut(|observed| {
         if let Some(known) = observed

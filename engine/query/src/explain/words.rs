@@ -10,7 +10,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};
-use crate::plan::steps::{BindStep, LookupBy, ScanMethod, ScanPattern, ScanStep, Step, StepKind};
+use crate::plan::steps::{
+    BindStep, ExtremumStep, LookupBy, ScanMethod, ScanPattern, ScanStep, Step, StepKind,
+};
 use crate::syntax::ast::Query;
 use crate::syntax::clause_text::{constant, joined};
 use crate::values::variable::{VarId, VarSet};
@@ -40,7 +42,7 @@ impl<'a> VariableNames<'a> {
     pub(crate) fn new(query: &'a Query, logic: &'a LogicalPlan) -> VariableNames<'a> {
         let fixed = logic.fixed.iter().copied().collect();
         let names = VariableNames { query, logic, fixed, given: RefCell::default() };
-        let own = logic.main.iter().flat_map(|node| node.vars().iter().collect::<Vec<_>>());
+        let own = logic.nodes().flat_map(|node| node.vars().iter().collect::<Vec<_>>());
         for var in query.basis().into_iter().chain(own) {
             if (var.0 as usize) < query.vars.len() {
                 names.of(var);
@@ -158,21 +160,16 @@ impl<'a> VariableNames<'a> {
                 format!("order by {}{descending}, keep the first {}", self.of(page.key), page.most)
             }
             StepKind::Not(not) => format!("not, on {}", self.list(&not.join)),
-            StepKind::Extremum(extremum) => {
-                let test = &extremum.test;
-                let most = if test.is_least() { "least" } else { "greatest" };
-                let (inner, outer) = (self.of(test.inner), self.of(test.outer));
-                let (keeps, join) = (kind(&step.kind), self.list(&extremum.join));
-                let except =
-                    test.except.map(|(x, y)| format!(", where {} is not {}", self.of(x), self.of(y)));
-                format!(
-                    "{keeps}, on {join}, by the {most} {inner} compared with {outer}{}",
-                    except.unwrap_or_default()
-                )
-            }
+            StepKind::Extremum(extremum) => self.extremum(kind(&step.kind), extremum),
             StepKind::Exists(exists) => format!("exists, on {}", self.list(&exists.join)),
             StepKind::Union(union) => {
                 format!("or, from {} to {}", self.list(&union.bound), self.list(&union.outs))
+            }
+            StepKind::Optional(body, _) => {
+                format!("optional, from {} to {}", self.list(&body.bound), self.list(&body.outs))
+            }
+            StepKind::Window(step) => {
+                format!("window to {}, on {}", self.of(step.result), self.list(&step.rows))
             }
             StepKind::Fixpoint(fix) => {
                 format!(
@@ -280,6 +277,16 @@ impl<'a> VariableNames<'a> {
         side(low, '>').into_iter().chain(side(high, '<')).collect::<Vec<_>>().join(" and ")
     }
 
+    fn extremum(&self, keeps: &str, ExtremumStep { test, join, .. }: &ExtremumStep) -> String {
+        let most = if test.is_least() { "least" } else { "greatest" };
+        let (inner, outer, join) = (self.of(test.inner), self.of(test.outer), self.list(join));
+        let except = test.except.map(|(x, y)| format!(", where {} is not {}", self.of(x), self.of(y)));
+        format!(
+            "{keeps}, on {join}, by the {most} {inner} compared with {outer}{}",
+            except.unwrap_or_default()
+        )
+    }
+
     /// The join keys of a step.
     pub(crate) fn keys(&self, step: &Step) -> Vec<String> {
         match &step.kind {
@@ -289,7 +296,8 @@ impl<'a> VariableNames<'a> {
             StepKind::Not(not) => self.all(not.join.iter().copied()),
             StepKind::Extremum(step) => self.all(step.join.iter().copied().chain(step.test.outers())),
             StepKind::Exists(exists) => self.all(exists.join.iter().copied()),
-            StepKind::Union(union) => self.all(union.bound.iter().copied()),
+            StepKind::Union(union) | StepKind::Optional(union, _) => self.all(union.bound.iter().copied()),
+            StepKind::Window(step) => self.all(step.window.partition.iter().copied()),
             StepKind::Table(table) => self.all(table.keys.iter().copied()),
             StepKind::Distinct { vars, .. } => self.all(vars.iter().copied()),
             StepKind::Fixpoint(fix) => {
@@ -327,7 +335,8 @@ fn vars(kind: &StepKind) -> Vec<VarId> {
         StepKind::Hash(hash) => hash.keys.iter().chain(&hash.outs).copied().collect(),
         StepKind::Same(x, y) => vec![*x, *y],
         StepKind::Bind(bind) => bind.binding.vars().collect(),
-        StepKind::Union(union) => union.outs.clone(),
+        StepKind::Union(union) | StepKind::Optional(union, _) => union.outs.clone(),
+        StepKind::Window(step) => vec![step.result],
         StepKind::Fixpoint(fix) => fix.args.clone(),
         StepKind::Closure(closure) => vec![closure.from, closure.to],
         StepKind::Table(table) => table.args.clone(),
@@ -373,6 +382,8 @@ pub(crate) fn kind(kind: &StepKind) -> &'static str {
             }
         }
         StepKind::Union(_) => "or",
+        StepKind::Optional(..) => "optional",
+        StepKind::Window(_) => "window",
         StepKind::Fixpoint(_) => "fixpoint",
         StepKind::Closure(_) => "closure",
         StepKind::Table(_) => "table",

@@ -11,6 +11,9 @@ mod group_extremes;
 mod group_medians;
 mod group_sums;
 pub(crate) mod grouped;
+pub(crate) mod percentile;
+mod present;
+pub(super) mod sliding;
 mod sums;
 
 use std::cmp::Ordering;
@@ -37,6 +40,15 @@ impl Aggregate {
     /// `FUNCTION_FAILED` for unsupported values, or `INTEGER_OVERFLOW`.
     pub fn apply(self, values: &DatumColumn, rows: &[u32], seed: u64) -> Result<Datum, Error> {
         self.apply_to(Group { values, rows, check: &|_| Ok(()) }, seed)
+    }
+
+    /// The result for a group whose values are all nil.
+    pub(crate) fn of_no_values(self) -> Datum {
+        match self {
+            Aggregate::Count | Aggregate::CountDistinct => Datum::long(0),
+            Aggregate::Distinct => Datum::set(Vec::new()),
+            _ => Datum::Nil,
+        }
     }
 
     /// Aggregates `group`, stopping if its `check` fails.
@@ -100,7 +112,7 @@ impl Group<'_> {
 
     /// Its rows in comparison order, with ties in index order.
     fn compared(&self, descending: bool) -> Result<Vec<u32>, Error> {
-        self.sorted(&[SortKey { column: 0, descending, compared: true }, SortKey::index(0)], false)
+        self.sorted(&[SortKey::compared(0, descending), SortKey::index(0)], false)
     }
 
     fn extreme(&self, wanted: Ordering) -> Result<Datum, Error> {

@@ -23,7 +23,8 @@ const CHEAP_FUNCTIONS: &[&str] = &[
     "double", "str", "subs", "name", "keyword", "parse-long", "parse-double", "parse-uuid", "Long/parseLong",
     "clojure.string/lower-case", "clojure.string/upper-case", "clojure.string/trim", "inst-ms", "java.util.Date.",
     ".toInstant", "clojure.instant/read-instant-date", "year", "month", "day", "tx->t", "t->tx", "vector", "list",
-    "hash-set", "hash-map", "set", "count", "first", "second", "last", "nth", "get",
+    "hash-set", "hash-map", "set", "count", "first", "second", "last", "nth", "get", "nil?", "some?", "date-trunc",
+    "date-part", "date-add",
 ];
 
 impl Function {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_db::internal::overlapped;
 use annals_db::{Attribute, Cardinality, Column, Db, EntityId, PackedProbe, Range, T, Value, ValueType};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
@@ -39,6 +40,9 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
         return done;
     }
     let varies = args.iter().any(|arg| matches!(arg, Operand::Column(_)));
+    if varies && !matches!(function, Function::Query | Function::Fulltext) {
+        return each_row(function, args, rows, nested);
+    }
     let mut scratch: Vec<Datum> = args.iter().map(constant).collect();
     let mut answers = RememberedAnswers { known: FxHashMap::default(), data: Vec::with_capacity(rows) };
     let mut errors: Vec<(u32, Error)> = Vec::new();
@@ -82,6 +86,34 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
         }
     }
     Evaluated { column: DatumColumn::from_computed(answers.data), errors }
+}
+
+/// Calls a function that has no effect on the budget for each row. The calls share their round trips.
+fn each_row(function: Function, args: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {
+    let mut scratch: Vec<Datum> = args.iter().map(constant).collect();
+    let call = |row: &usize| {
+        refresh(&mut scratch, args, *row);
+        match one(function, args, &scratch, *row, nested) {
+            Err(error) if stops(&error) => Err(error),
+            answer => Ok(answer),
+        }
+    };
+    let (mut data, mut errors) = (Vec::with_capacity(rows), Vec::new());
+    for (answer, row) in overlapped(0..rows, call).zip(0..) {
+        match answer {
+            Ok(Ok(answer)) => data.push(answer),
+            Ok(Err(error)) => {
+                errors.push((row, error));
+                data.push(Datum::Nil);
+            }
+            Err(error) => {
+                errors.extend((row..rows as u32).map(|row| (row, error.clone())));
+                data.resize(rows, Datum::Nil);
+                break;
+            }
+        }
+    }
+    Evaluated { column: DatumColumn::from_computed(data), errors }
 }
 
 /// The result of each row, and a cache by arguments, so that a nested query runs once for rows with equal arguments.

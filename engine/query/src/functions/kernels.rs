@@ -11,7 +11,7 @@ use annals_edn::instant::civil_from_days;
 
 use super::methods::DAY_MS;
 use super::vectors::Measure;
-use super::{Function, Operand};
+use super::{Function, Operand, calendar};
 use crate::batches::frame::FrameColumn;
 use crate::batches::text_places::test_by_place;
 use crate::values::compare::equal_values;
@@ -33,7 +33,7 @@ impl<'a> TypedOperand<'a> {
             FrameColumn::Data(DatumColumn::Stored(column)) => Some(Stored(column)),
             FrameColumn::Decimals(decimals) => Some(Decimals(decimals.rows())),
             FrameColumn::Const(datum) => Some(Const(datum)),
-            FrameColumn::Data(DatumColumn::Any(_)) | FrameColumn::Absent => None,
+            FrameColumn::Data(DatumColumn::Any(_)) | FrameColumn::Optional(_) | FrameColumn::Absent => None,
         }
     }
 
@@ -82,6 +82,9 @@ impl Function {
                 if self.name() == "contains?" =>
             {
                 Column::Boolean(members(items, column)?)
+            }
+            (Function::Scalar(_), [_, _, ..]) if calendar::NAMES.contains(&self.name()) => {
+                calendar::of_column(self.name(), args)?
             }
             (Function::Scalar(_), [_, _]) if let Some(measure) = Measure::named(self.name()) => {
                 measure.of_column(args)?

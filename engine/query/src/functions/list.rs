@@ -67,7 +67,7 @@ mod tests {
 
     use super::{Row, code_spans, parse_rows, parse_signatures, read_page};
     use crate::functions::Aggregate;
-    use crate::functions::names::{AGGREGATES, Arity, SPECIAL};
+    use crate::functions::names::{AGGREGATES, Arity, PERCENTILE, SPECIAL};
     use crate::functions::scalar::{ALIASES, TABLE};
     use crate::prepared::Prepared;
     use crate::prepared::answer::answer;
@@ -110,6 +110,7 @@ mod tests {
             let accepts = |count: Option<u64>| Aggregate::resolve(&Symbol::new(name), count).is_ok();
             defined.push((name, (if accepts(None) { 1 } else { 2 }, if accepts(Some(2)) { 2 } else { 1 })));
         }
+        defined.push((PERCENTILE, (2, 2)));
         assert_listed_once(&signatures(&page, "Aggregate"), &defined);
     }
 

@@ -12,7 +12,7 @@ use crate::values::datum::{Datum, show};
 
 pub(super) const DAY_MS: i64 = 86_400_000;
 
-fn millis(function: &str, datum: &Datum) -> Result<i64, Error> {
+pub(super) fn millis(function: &str, datum: &Datum) -> Result<i64, Error> {
     match datum {
         Datum::Value(Value::Instant(ms)) => Ok(*ms),
         datum => Err(wrong(function, "an instant", datum)),

@@ -58,6 +58,9 @@ pub(super) const AGGREGATES: [&str; 11] = [
     "rand",
 ];
 
+/// An aggregate that [`Aggregate`] has no variant for. It is [`Aggregate::Stored`], with its fraction as the constant.
+pub(crate) const PERCENTILE: &str = "percentile";
+
 /// Functions that are omitted because they are not deterministic.
 const CHANGE: [&str; 9] = [
     "java.util.Date.",
@@ -200,6 +203,13 @@ fn sql_hint(name: &str) -> Option<&'static str> {
         "between" => "write two comparisons: [(>= ?x 1)] [(<= ?x 9)]",
         "coalesce" | "ifnull" => "use get-else: [(get-else $ ?e :some/attribute 0) ?x]",
         "isnull" | "null?" => "use missing?: [(missing? $ ?e :some/attribute)]",
+        "date_trunc" | "date_part" | "date_add" => {
+            "write the name with a hyphen: [(date-trunc :day ?t) ?day]"
+        }
+        "extract" => "use date-part: [(date-part :hour ?t \"Europe/Berlin\") ?hour]",
+        "row-number" | "row_number" | "rank" | "dense-rank" | "dense_rank" | "lag" | "lead" => {
+            "enclose a window function in over: [(over (rank) :order-by ?x) ?rank]"
+        }
         "lower" => "use clojure.string/lower-case",
         "upper" => "use clojure.string/upper-case",
         _ => return None,
@@ -246,7 +256,7 @@ impl Aggregate {
     /// Whether a built-in aggregate has that name.
     pub(crate) fn is_named(name: &Symbol) -> bool {
         let plain = plain(name.as_str());
-        plain == "sample" || AGGREGATES.contains(&plain)
+        matches!(plain, "sample" | PERCENTILE) || AGGREGATES.contains(&plain)
     }
 
     /// The hint for an aggregate that appears outside `:find`.
@@ -294,8 +304,10 @@ fn unknown_aggregate(name: &Symbol, plain: &str) -> Error {
             "{name} is a function; bind its result in :where with [({name} …) ?y], then use ?y in :find"
         ));
     }
-    match nearest(plain, AGGREGATES.iter().copied().chain(["sample", "pull"])) {
+    match nearest(plain, AGGREGATES.iter().copied().chain(["sample", PERCENTILE, "pull"])) {
         Some(near) => error.hint(format!("did you mean {near}?")),
-        None => error.hint(format!("the available aggregates are {} sample", AGGREGATES.join(" "))),
+        None => {
+            error.hint(format!("the available aggregates are {} sample {PERCENTILE}", AGGREGATES.join(" ")))
+        }
     }
 }

@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 
 use super::higher_order::{self as higher, FunctionArguments};
 use super::vectors::Measure;
 use super::{
-    Nested, Scalar, bits, callee, collections as coll, conditionals, decimals, format, maps, math, methods,
-    policies, reading, regexes, registered, search, sequences as seqs, text,
+    Function, Nested, Scalar, bits, calendar, callee, collections as coll, conditionals, decimals, format,
+    maps, math, methods, policies, reading, regexes, registered, search, sequences as seqs, text,
 };
 use crate::values::datum::Datum;
 use crate::values::number::{Arithmetic, IntegerDivision};
@@ -82,9 +82,29 @@ pub(super) fn entries() -> impl Iterator<Item = &'static Entry> {
 impl Scalar {
     pub(super) fn entry(self) -> &'static Entry {
         let at = usize::from(self.0);
-        TABLE.get(at).unwrap_or_else(|| registered::at(at - TABLE.len()))
+        let marker = || MARKERS.get(usize::from(u16::MAX - self.0));
+        TABLE.get(at).or_else(marker).unwrap_or_else(|| registered::at(at - TABLE.len()))
     }
 }
+
+/// The functions that represent constructs in the syntax tree, whose types cannot gain variants. A query cannot name them.
+impl Function {
+    /// Binds the variables of an `optional` that has no match. If it has arguments, one of them must be nil.
+    pub(crate) const NO_MATCH: Function = Function::Scalar(Scalar(u16::MAX));
+    /// A window. Its arguments are its definition, and then the variables in that.
+    pub(crate) const WINDOW: Function = Function::Scalar(Scalar(u16::MAX - 1));
+    /// The condition under which a `given` does not apply.
+    pub(crate) const IS_ABSENT: Function = Function::Scalar(Scalar(u16::MAX - 2));
+    /// Keeps an optional value from reaching a clause as nil.
+    pub(crate) const IS_PRESENT: Function = Function::Scalar(Scalar(u16::MAX - 3));
+}
+
+static MARKERS: [Entry; 4] = [
+    entry("no-match", 0, ANY, |_| Err(Error::new(Code::Internal, "an optional was planned as an or"))),
+    entry("over", 1, ANY, |_| Err(Error::new(Code::Internal, "a window was planned as a function"))),
+    entry("nil?", 1, 1, |args| Ok(Datum::bool(matches!(args[0], Datum::Nil)))),
+    entry("some?", 1, 1, |args| Ok(Datum::bool(!matches!(args[0], Datum::Nil)))),
+];
 
 /// Alternative names, each with its canonical name.
 pub(super) const ALIASES: &[(&str, &str)] = &[
@@ -288,6 +308,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry("clojure.string/includes?", 2, 2, text::includes),
     entry("clojure.string/upper-case", 1, 1, text::upper_case),
     entry("clojure.string/lower-case", 1, 1, text::lower_case),
+    entry("sort-key", 1, 1, text::sort_key),
     entry("clojure.string/capitalize", 1, 1, text::capitalize),
     entry("clojure.string/trim", 1, 1, text::trim),
     entry("clojure.string/triml", 1, 1, text::triml),
@@ -318,6 +339,9 @@ pub(super) static TABLE: &[Entry] = &[
     entry("year", 1, 1, methods::year),
     entry("month", 1, 1, methods::month),
     entry("day", 1, 1, methods::day),
+    entry(calendar::TRUNC, 2, 3, |args| calendar::call(calendar::TRUNC, args)),
+    entry(calendar::PART, 2, 3, |args| calendar::call(calendar::PART, args)),
+    entry(calendar::ADD, 3, 4, |args| calendar::call(calendar::ADD, args)),
     entry(".getYear", 1, 1, methods::get_year),
     entry(".getMonth", 1, 1, methods::get_month),
     entry(".getDate", 1, 1, methods::day),

@@ -4,6 +4,7 @@ use std::fmt::{Debug, LowerExp};
 use std::sync::Arc;
 
 use annals_db::Value;
+use annals_db::internal::without_case_and_accents;
 use annals_edn::{Error, Keyword, Symbol};
 
 use super::refusal::wrong;
@@ -18,6 +19,11 @@ pub(super) fn text<'a>(function: &str, datum: &'a Datum) -> Result<&'a str, Erro
         Datum::Value(Value::String(text)) => Ok(text),
         _ => Err(wrong(function, "a string", datum)),
     }
+}
+
+/// A string that sorts without regard to case and accents.
+pub(super) fn sort_key(args: &[Datum]) -> CallResult {
+    Ok(Datum::text(&without_case_and_accents(text("sort-key", &args[0])?)))
 }
 
 fn is(args: &[Datum], test: fn(&Value) -> bool) -> CallResult {

@@ -20,7 +20,9 @@ use annals_edn::{Edn, Span, Symbol};
 use rustc_hash::FxHashMap;
 
 use crate::functions::Function;
-use crate::syntax::ast::{Binding, Clause, ConstId, SourceId};
+use crate::syntax::ast::{Binding, Clause, ConstId, Query, SourceId};
+use crate::syntax::check::nullable::Nullable;
+use crate::syntax::window::Window;
 use crate::values::datum::Datum;
 use crate::values::identify::{self, Role};
 use crate::values::variable::{VarId, VarSet};
@@ -42,6 +44,10 @@ pub(crate) enum TableDelta {
 pub(crate) struct LogicalPlan {
     /// `:where` and the inputs that are relations
     pub main: Conjunction,
+    /// the windows, each with the clauses that follow it; `main` has those before the first
+    pub stages: Vec<Stage>,
+    /// the variables that may be nil, and the inputs that accept it
+    pub nullable: Nullable,
     /// the number of variables, including those of inlined rules
     pub width: usize,
     /// variables that are constant for the whole run, with the source of each value
@@ -62,6 +68,29 @@ pub(crate) struct LogicalPlan {
     pub composites: Vec<CompositeOrder>,
     /// a source is a history view
     pub reads_history: bool,
+}
+
+impl LogicalPlan {
+    /// The top-level nodes of all stages.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.main.iter().chain(self.stages.iter().flat_map(|stage| &stage.nodes))
+    }
+
+    /// The variables that are needed after [`LogicalPlan::main`].
+    pub(crate) fn outputs(&self, query: &Query) -> Vec<VarId> {
+        self.stages.first().map_or_else(|| query.basis(), |stage| stage.rows.iter().collect())
+    }
+}
+
+/// A window and the clauses up to the next one. No clause moves across a window.
+#[derive(Clone, Debug)]
+pub(crate) struct Stage {
+    /// the variables whose distinct bindings are the rows of the window
+    pub rows: VarSet,
+    pub window: Window,
+    pub result: VarId,
+    pub origin: ClauseId,
+    pub nodes: Conjunction,
 }
 
 /// A composite tuple whose index orders the entities that match some patterns with constants by another pattern's value.
@@ -118,6 +147,8 @@ pub(crate) enum Fixed {
     Const(ConstId),
     /// an input, or a slot of an input that is a tuple
     Input(usize, Option<usize>),
+    /// nil, for an optional input that is absent, and for its resolved forms
+    Absent(usize),
     /// an input resolved against the database: an index into the query's given variables
     Given(usize),
     /// another fixed variable's value, resolved as the query's identifier at this index specifies
@@ -367,6 +398,15 @@ impl DataPattern {
             _ => None,
         };
         [self.e, a, self.v, self.tx, self.op].into_iter().flatten()
+    }
+}
+
+impl OrNode {
+    /// The body and the outputs, if this is an `optional`.
+    pub(crate) fn as_optional(&self) -> Option<(&[Node], VarSet)> {
+        let [body, no_match] = self.branches.as_slice() else { return None };
+        let [Node::Bind(call, outputs)] = no_match.as_slice() else { return None };
+        (call.function == Function::NO_MATCH).then(|| (body.as_slice(), outputs.vars().collect()))
     }
 }
 

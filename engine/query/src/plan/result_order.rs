@@ -3,6 +3,7 @@
 use annals_db::schema::TupleKind;
 use annals_db::{Attribute, Schema, ValueType};
 
+use crate::batches::sort::SortKey;
 use crate::plan::logical::{Fixed, LogicalPlan};
 use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
@@ -15,6 +16,8 @@ pub(crate) struct WantedOrder {
     pub lead: VarId,
     /// greatest first
     pub descending: bool,
+    /// nil is greater than every value, instead of less
+    pub nil_is_greatest: bool,
     /// the sort order of `:order-by` instead of index order
     pub compared: bool,
     /// the offset plus the limit
@@ -25,30 +28,25 @@ pub(crate) struct WantedOrder {
     pub is_bounded: bool,
 }
 
-/// The order of the result; `None` if rows are aggregated, or all have the same sort keys.
+/// The order of the result; `None` if rows are aggregated or pass through a window, or if all have the same sort keys.
 pub(crate) fn wanted_order(checked: &CheckedQuery, logic: &LogicalPlan) -> Option<WantedOrder> {
     let query = &checked.query;
-    if query.aggregates() {
+    if query.aggregates() || !logic.stages.is_empty() {
         return None;
     }
     let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
     let rows = if once { Some(1) } else { query.limit }.map(|limit| limit.saturating_add(query.offset));
-    let asked = query.order_by.iter().map(|key| {
-        let lead = match query.find.elements.get(key.column) {
-            Some(elem) => elem.var(),
-            None => query.with[key.column - query.find.elements.len()],
-        };
-        (lead, key.descending, true)
-    });
+    let asked = query.sort_keys().map(|key| (query.sorted_var(key.column), key));
     let basis = query.basis();
-    let canonical = checked.canonical.iter().map(|key| (basis[key.column], false, false));
+    let canonical = checked.canonical.iter().map(|key| (basis[key.column], SortKey::index(key.column)));
     let mut resumable = true;
-    for (lead, descending, compared) in asked.chain(canonical) {
+    for (lead, SortKey { descending, compared, nil_is_greatest, .. }) in asked.chain(canonical) {
         match logic.fixed.iter().find(|(fixed, _)| *fixed == lead) {
             None => {
                 return Some(WantedOrder {
                     lead,
                     descending,
+                    nil_is_greatest,
                     compared,
                     rows,
                     resumable: resumable && !descending,

@@ -166,12 +166,13 @@ pub(crate) fn plan(
         Search { statistics, fixed, ends, width: logic.width as u32, steps: 0, batches: 1.0, dice };
     let bounds = cost::bounds(&logic.main, &search.fixed, &search.ends);
     let (seeds, lead) = (Seeds::unit(), wanted.filter(|order| !order.compared).map(|order| order.lead));
+    let first_out = logic.stages.first().map_or(out, |stage| &stage.rows);
     let input = SearchInput {
         nodes: &logic.main,
         groups: &[],
         bounds: &bounds,
         seeds: &seeds,
-        out,
+        out: first_out,
         lead,
         page: None,
     };
@@ -186,29 +187,45 @@ pub(crate) fn plan(
         orders.remove(0);
     }
     orders.push(complete);
-    let built = orders.iter().map(|order| search.emit(&nodes, &bounds, order, &seeds, out));
-    let built = built.collect::<Result<Vec<BuiltPipeline>, Error>>()?;
+    let mut built = Vec::with_capacity(orders.len());
+    if let Some(wanted) = wanted
+        && let Some((nodes, bounds, page)) = search.present_page(logic, out, wanted)?
+    {
+        built.push((search.emit(&nodes, &bounds, &page, &seeds, out)?, page.sorted, true));
+    }
+    for order in &orders {
+        let mut pipeline = search.emit(&nodes, &bounds, order, &seeds, first_out)?;
+        search.add_stages(&mut pipeline, &logic.stages, out)?;
+        built.push((pipeline, order.sorted, false));
+    }
     let mut plan = None;
-    for (order, built) in orders.iter().zip(built).rev() {
-        let lead = wanted.filter(|_| order.sorted).map(|order| order.lead);
-        let scan = lead.and_then(|lead| built.ordering_scan(lead));
-        let is_exact = scan.is_some_and(|ty| has_no_ties(ty) || wanted.is_some_and(|order| !order.compared));
-        plan = Some(Plan {
-            lead,
-            resumable: is_exact && wanted.is_some_and(|order| order.resumable),
-            distinct: built.rows.proven(out),
-            single: is_exact && built.rows.proven(&lead.into_iter().collect()),
-            root: built.pipeline,
-            fixed: search.fixed.clone(),
-            width: search.width as usize,
-            steps: search.steps,
-            fallback: plan.map(Arc::new),
-        });
+    for (built, is_sorted, is_partial) in built.into_iter().rev() {
+        let sorted = wanted.filter(|_| is_sorted);
+        plan = Some(Plan { is_partial, fallback: plan.map(Arc::new), ..search.finish(built, sorted, out) });
     }
     plan.ok_or_else(stuck)
 }
 
 impl Search<'_, '_> {
+    /// The plan of `built`, without a fallback. `sorted` is set if its rows are in result order.
+    fn finish(&self, built: BuiltPipeline, sorted: Option<WantedOrder>, out: &VarSet) -> Plan {
+        let lead = sorted.map(|order| order.lead);
+        let scan = lead.and_then(|lead| built.ordering_scan(lead));
+        let is_exact = scan.is_some_and(|ty| has_no_ties(ty) || sorted.is_some_and(|order| !order.compared));
+        Plan {
+            lead,
+            resumable: is_exact && sorted.is_some_and(|order| order.resumable),
+            distinct: built.rows.proven(out),
+            single: is_exact && built.rows.proven(&lead.into_iter().collect()),
+            root: built.pipeline,
+            fixed: self.fixed.clone(),
+            width: self.width as usize,
+            steps: self.steps,
+            fallback: None,
+            is_partial: false,
+        }
+    }
+
     /// Allocates a variable.
     pub(crate) fn fresh(&mut self) -> VarId {
         self.width += 1;

@@ -16,6 +16,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
+use annals_db::internal::attempt_has_missed;
 use annals_db::{AttrId, Attribute, Db, Index, Range, Unique, Value};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
@@ -111,6 +112,11 @@ pub(crate) fn magnitude(rows: f64) -> u8 {
     ((rows + 1.0).log2() / 2.0) as u8
 }
 
+/// After a missed segment, planning continues with a guess, so that it requests the others. Its plan is discarded.
+fn or_guess<T>(found: Result<T, Error>, guess: T) -> Result<T, Error> {
+    if attempt_has_missed() { Ok(guess) } else { found }
+}
+
 /// The number of rows that represents a magnitude. It is at least one.
 fn middle(magnitude: u8) -> f64 {
     2.0_f64.powi(2 * i32::from(magnitude) + 1) - 1.0
@@ -192,6 +198,17 @@ impl<'a> Statistics<'a> {
             value_samples: ValueSamples::default(),
             rounding: None,
         }
+    }
+
+    /// Forgets what an earlier attempt at planning has counted or guessed.
+    pub(crate) fn forget(&mut self) {
+        *self = Statistics {
+            inputs: std::mem::take(&mut self.inputs),
+            loose: self.loose,
+            is_point: self.is_point,
+            rounding: self.rounding.as_ref().map(|_| Rounding::default()),
+            ..Statistics::new(self.sources, self.fixed, self.main, self.check)
+        };
     }
 
     /// The counted ranges in request order, and the samples that some were estimated from.
@@ -350,7 +367,7 @@ impl<'a> Statistics<'a> {
         let mut sample = db.map(|db| db.some_values(attribute.id, SAMPLE)).unwrap_or_default();
         let mut distinct = None;
         if let Some(db) = db.filter(|_| sample.is_empty()) {
-            sample = db.sample_values(attribute.id, SAMPLE)?;
+            sample = or_guess(db.sample_values(attribute.id, SAMPLE), Vec::new())?;
             distinct = Some(db.distinct_values(attribute.id).unwrap_or_default());
         }
         let value_sample = Arc::new(ValueSample::new(sample, datoms, distinct));
@@ -418,7 +435,7 @@ impl<'a> Statistics<'a> {
         }
         let count = match self.rounded(Statistic::Count(key.clone())) {
             Some(count) => count,
-            None => self.measured(&key, &self.value_samples)?,
+            None => or_guess(self.measured(&key, &self.value_samples), SOME_ROWS)?,
         };
         self.asked.push(key.clone());
         self.counts.insert(key, count);

@@ -1,7 +1,7 @@
 //! The physical plan: pipelines of steps that process batches of rows.
 //!
 //! A pipeline passes seed rows through its steps. For the whole query, the seed is one row of constants. Except for
-//! sort and order steps, every step preserves the order of its input, so the first scan orders the output. Steps can contain
+//! sort, order and window steps, every step preserves the order of its input, so the first scan orders the output. Steps can contain
 //! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
 //! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`seeded`] (nested bodies), [`unread`] (columns that an aggregate ignores), [`distinctness`]
@@ -26,6 +26,7 @@ use super::logical::extremum::ExtremumTest;
 use super::logical::{AttributeTerm, Call, ClauseId, DataPattern, InputPattern, TuplePattern};
 use crate::plan::logical::TableDelta;
 use crate::syntax::ast::Binding;
+use crate::syntax::window::Window;
 use crate::values::variable::{VarId, VarSet};
 pub(crate) use build::BuiltPipeline;
 
@@ -53,6 +54,8 @@ pub(crate) struct Plan {
     pub steps: usize,
     /// for a page plan: the plan that takes over if this one does not find enough rows
     pub fallback: Option<Arc<Plan>>,
+    /// it omits the rows whose `lead` is nil, so the fallback takes over when it ends
+    pub is_partial: bool,
 }
 
 impl Plan {
@@ -69,6 +72,7 @@ impl Plan {
             width: 0,
             steps: 0,
             fallback: None,
+            is_partial: false,
         }
     }
 }
@@ -136,6 +140,10 @@ pub(crate) enum StepKind {
     Extremum(Arc<ExtremumStep>),
     /// joins with the union of the branches
     Union(Arc<UnionStep>),
+    /// joins with the solutions of its one branch, or else with nil; if there are variables, only where one of them is nil
+    Optional(Arc<UnionStep>, Arc<[VarId]>),
+    /// binds the result of a window, once it has all rows
+    Window(Arc<WindowStep>),
     /// joins with the result of a recursive rule
     Fixpoint(Arc<FixpointStep>),
     /// joins with the transitive closure of a relation
@@ -185,6 +193,8 @@ pub(crate) struct Page {
     pub is_by_transaction: bool,
     /// greatest first
     pub descending: bool,
+    /// nil is greater than every value, instead of less
+    pub nil_is_greatest: bool,
     /// the size of the first batch
     pub first: usize,
     /// the number of rows after which the fallback takes over
@@ -339,6 +349,18 @@ pub(crate) struct UnionStep {
     pub seed: VarId,
     /// one pipeline per branch
     pub branches: Vec<Pipeline>,
+}
+
+/// A window over the distinct bindings of `rows`.
+#[derive(Clone, Debug)]
+pub(crate) struct WindowStep {
+    pub window: Window,
+    pub result: VarId,
+    pub rows: Vec<VarId>,
+    /// the input has no duplicates on `rows`
+    pub is_distinct: bool,
+    /// a fixed variable: the next steps drop the rows whose rank exceeds it
+    pub last_rank: Option<VarId>,
 }
 
 /// A recursive rule, evaluated by semi-naive iteration from the values of its bound arguments.

@@ -14,6 +14,10 @@ pub(super) enum ArgumentShape {
     Rules(Edn),
     /// the limit or the offset
     Count(i64),
+    /// the input of a `given`
+    Optional {
+        is_nil: bool,
+    },
     Data,
 }
 
@@ -99,6 +103,7 @@ pub(super) fn has_shape(query: &Query, i: usize, argument: &Argument, shape: &Ar
         }
         (_, ArgumentShape::Count(count)) => super::paging::count_of(argument) == Some(*count),
         (Argument::Db(_), _) => false,
+        (_, ArgumentShape::Optional { is_nil }) => argument.is_nil() == *is_nil,
         (Argument::Form(_), ArgumentShape::Data) => !takes_form(query, i),
         (Argument::Data(_), ArgumentShape::Data) => !takes_rules(query, i),
         (_, ArgumentShape::Data) => true,

@@ -4,12 +4,13 @@ mod computed;
 
 use std::sync::Arc;
 
+use annals_db::internal::overlapped;
 use annals_db::{Column, Db, Value, ValueType};
 use annals_edn::{Code, Error, Node};
 use rustc_hash::FxHashSet;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
-use crate::plan::logical::lower::lower_fallback;
+use crate::plan::logical::lower::{KnownArguments, lower};
 use crate::plan::logical::{Fixed, InputPattern, LogicalPlan, Node as LogicNode};
 use crate::run::context::BoundArguments;
 use crate::run::context::{InputList, InputRows};
@@ -31,6 +32,19 @@ pub(crate) fn databases<'a>(query: &crate::syntax::ast::Query, args: &'a [Argume
         _ => None,
     };
     query.sources.iter().map(database).collect()
+}
+
+/// The logical form of `checked` for arguments like `args`.
+///
+/// # Errors
+/// As [`lower`].
+pub(super) fn lowered(
+    checked: &CheckedQuery,
+    args: &[Argument],
+    optimistic: bool,
+) -> Result<LogicalPlan, Error> {
+    let is_nil = &|input: usize| args.get(input).is_some_and(Argument::is_nil);
+    lower(checked, KnownArguments { databases: &databases(&checked.query, args), is_nil }, optimistic)
 }
 
 /// Binds `args`.
@@ -105,13 +119,13 @@ fn bound<'a>(
     }
     let sources = QuerySources { kinds, window: None };
     constants(query, &sources)?;
-    let mut binder = Binder { checked, args, sources: &sources, sketch, beside };
+    let binder = Binder { checked, args, sources: &sources, sketch, beside };
     let Some((fixed, has_result)) = binder.fixed(logic)? else {
         let bound = bound(checked, fallback(checked, logic, args)?, args, beside)?;
         return Ok(BoundArguments { fallback: true, ..bound });
     };
     let mut inputs = InputList::from_elem(None, query.inputs.len());
-    for node in &logic.main {
+    for node in logic.nodes() {
         if let LogicNode::Rows(rows) = node {
             let found = binder.rows(rows).map_err(|error| binder.at_input(error, rows.input));
             inputs[rows.input] = Some(Arc::new(found?));
@@ -132,8 +146,8 @@ fn fallback<'l>(
     if let Some(lowered) = logic.fallback.get() {
         return Ok(lowered);
     }
-    let lowered = lower_fallback(checked, &databases(&checked.query, args))?;
-    Ok(logic.fallback.get_or_init(|| Arc::new(lowered)))
+    let plain = lowered(checked, args, false)?;
+    Ok(logic.fallback.get_or_init(|| Arc::new(plain)))
 }
 
 /// Rejects pattern constants that are invalid in their position, even if the plan never reads them.
@@ -233,7 +247,8 @@ impl Binder<'_, '_> {
         let found = datum(self.args.get(input).ok_or_else(|| missing(input))?)?;
         if matches!(found, Datum::Nil) {
             let message = format!("input {} is nil", input + 1);
-            return Err(Error::new(Code::ArgsMismatch, message));
+            let hint = "to make a filter optional, write (given ?input clauses…)";
+            return Err(Error::new(Code::ArgsMismatch, message).hint(hint));
         }
         Ok(found)
     }
@@ -280,7 +295,7 @@ impl Binder<'_, '_> {
     fn depends_on_unknown(&self, logic: &LogicalPlan, from: Fixed, values: &DataFrame) -> bool {
         let is_unknown = |var: VarId| values.constant(var).is_none();
         match from {
-            Fixed::Const(_) => false,
+            Fixed::Const(_) | Fixed::Absent(_) => false,
             Fixed::Input(input, _) => self.unknown(input),
             Fixed::Given(at) => is_unknown(self.checked.given[at].given),
             Fixed::Typed(var, _) | Fixed::Identifier(var, _) | Fixed::After(var) => is_unknown(var),
@@ -292,6 +307,11 @@ impl Binder<'_, '_> {
     fn value(&self, logic: &LogicalPlan, from: Fixed, values: &DataFrame) -> Result<Outcome, Error> {
         Ok(Outcome::Value(match from {
             Fixed::Const(id) => Datum::from_edn(self.checked.query.constant(id))?,
+            Fixed::Absent(input) if self.args.get(input).is_some_and(Argument::is_nil) => Datum::Nil,
+            Fixed::Absent(input) => {
+                let message = format!("the query was prepared for nil as input {}", input + 1);
+                return Err(Error::new(Code::ArgsMismatch, message));
+            }
             Fixed::Identifier(var, at) => {
                 let value = values.constant(var).cloned().unwrap_or(Datum::Nil);
                 let Identifier { source, role, .. } = self.checked.identifiers[at];
@@ -346,7 +366,7 @@ impl Binder<'_, '_> {
     }
 
     /// The distinct rows of an input. The resolved form of an unresolved identifier is nil.
-    fn rows(&mut self, form: &InputPattern) -> Result<InputRows, Error> {
+    fn rows(&self, form: &InputPattern) -> Result<InputRows, Error> {
         if self.unknown(form.input) {
             return Ok(InputRows::default());
         }
@@ -362,18 +382,22 @@ impl Binder<'_, '_> {
         };
         let mut rows: Vec<Vec<Datum>> = Vec::new();
         let mut seen = FxHashSet::default();
-        for item in given.items().ok_or_else(refuse)? {
-            let slots = if form.collection { vec![item] } else { item.items().ok_or_else(refuse)? };
+        let row = |item: &Datum| {
+            let held = if form.collection { None } else { Some(item.items().ok_or_else(refuse)?) };
+            let slots = held.as_deref().unwrap_or(std::slice::from_ref(item));
             if slots.len() < form.slots.len() {
                 return Err(short(form.input, slots.len()));
             }
             let mut row: Vec<Datum> = form
                 .slots
                 .iter()
-                .zip(&slots)
+                .zip(slots)
                 .map(|(slot, datum)| if slot.is_some() { datum.clone() } else { Datum::Nil })
                 .collect();
-            self.complete(form, &slots, &mut row)?;
+            self.complete(form, slots, &mut row).map(|()| row)
+        };
+        for row in overlapped(given.items().ok_or_else(refuse)?, row) {
+            let row = row?;
             if seen.insert(row.clone()) {
                 rows.push(row);
             }
@@ -392,8 +416,9 @@ impl Binder<'_, '_> {
                 cols.push(columns[*slot].clone());
                 continue;
             }
-            let resolve = |row| self.resolve(source, role, &columns[*slot].get(row)).map(Datum::from);
-            cols.push(DatumColumn::from_data((0..rows).map(resolve).collect::<Result<_, Error>>()?));
+            let resolve =
+                |row: &usize| self.resolve(source, role, &columns[*slot].get(*row)).map(Datum::from);
+            cols.push(DatumColumn::from_data(overlapped(0..rows, resolve).collect::<Result<_, Error>>()?));
         }
         Ok(InputRows { rows, cols })
     }

@@ -37,7 +37,10 @@ pub fn bound_page(
     if !is_recorded || (query.order_by.is_empty() && query.limit.is_none()) {
         return Ok(None);
     }
-    let Some(order) = wanted_order(&prepared.checked, &prepared.logic) else { return Ok(None) };
+    let order = wanted_order(&prepared.checked, &prepared.logic);
+    let Some(order) = order.filter(|order| !prepared.logic.nullable.vars.has(order.lead)) else {
+        return Ok(None);
+    };
     let Some(rows) = order.rows.map(|rows| rows - query.offset).into_iter().chain(limit).min() else {
         return Ok(None);
     };

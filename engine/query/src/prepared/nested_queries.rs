@@ -13,21 +13,26 @@ mod value_places;
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, OnceLock};
 
+use annals_db::internal::outside_attempt;
 use annals_edn::{Code, Edn, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::identity::{packed, shared_tuples};
+use crate::batches::nils::is_nil;
 use crate::functions::{Evaluated, Nested, Operand, stops};
 use crate::optimizations::Optimization;
 use crate::prepared::Prepared;
 use crate::prepared::planning::Plans;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
+use crate::result::rows::complete::with_all_rows;
 use crate::result::rows::{RowBatch, Rows};
 use crate::run::budget::{Budget, Counters, QueryCtx};
 use crate::run::nested::{NestedQueries, NestedRows, NestedRun};
 use crate::run::paced::{self, RowPairs};
 use crate::run::resources::Resources;
-use crate::syntax::ast::Binding;
+use crate::syntax::ast::{Binding, Input};
+use crate::syntax::check::nullable::check_computed_subquery;
+use crate::syntax::parse::mentions_construct;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 use allowance::Allowance;
@@ -192,13 +197,10 @@ fn joined(
     let total = of_row.iter().map(|number| answers.rows_of(*number).len()).sum();
     budget.check_size(total, binding.vars().count())?;
     // A scalar binding rejects nil.
-    let untyped = match (binding, answers.column(0)) {
-        (Binding::Scalar(_), Some(FrameColumn::Data(DatumColumn::Any(values)))) => values.as_slice(),
-        _ => &[],
-    };
+    let scalars = answers.column(0).filter(|_| matches!(binding, Binding::Scalar(_)));
     for (row, number) in (0..).zip(of_row) {
         let rows = answers.rows_of(*number);
-        if !matches!(untyped.get(rows.start as usize), Some(Datum::Nil)) {
+        if rows.is_empty() || !scalars.is_some_and(|col| is_nil(col, rows.start as usize)) {
             pairs.add_range(budget, row, rows.start, rows.end)?;
         }
     }
@@ -304,7 +306,7 @@ impl NestedQueryRunner<'_> {
 
     /// A budget with the outer query's limits, for checking results.
     fn budget(&self) -> Budget<'_> {
-        Budget { ctx: self.ctx, counters: RefCell::default(), meter: None }
+        Budget::new(self.ctx)
     }
 
     /// Evaluates all tuples in one run. `None` if they must be evaluated individually, or that is estimated to be
@@ -324,7 +326,8 @@ impl NestedQueryRunner<'_> {
         if singly < PREPARING && kept.note.at_once.get().is_none() {
             return Ok(None);
         }
-        let new = || AtOnce::new(asked.query, asked.args, &args, |prepared| self.adopt(prepared));
+        let adopt = |prepared| self.adopt(prepared);
+        let new = || outside_attempt(|| AtOnce::new(asked.query, asked.args, &args, adopt));
         let (known, other) = (kept.note.at_once.get_or_init(new), OnceLock::new());
         let at_once = if known.is_for(asked.args) { known } else { other.get_or_init(new) };
         let questions = at_once.input(columns(asked.args).map(|column| column.gather(asked.rows)).collect());
@@ -342,7 +345,7 @@ impl NestedQueryRunner<'_> {
     fn single(&self, query: &Edn, args: &[Argument], form: AnswerForm) -> Result<Answers, Error> {
         let _level = NestingGuard::enter()?;
         let kept = self.prepared(query, args)?;
-        let frame = self.taken(query, kept.prepared.run(args, self.left())?, false)?;
+        let frame = self.taken(query, with_all_rows(kept.prepared.run(args, self.left())?), false)?;
         let found = FoundRows { ends: vec![frame.rows as u32], frame, order: None };
         Answers::of(form, &kept.prepared, args, self.ctx, found)
     }
@@ -350,7 +353,16 @@ impl NestedQueryRunner<'_> {
     fn prepared(&self, query: &Edn, args: &[Argument]) -> Result<Arc<PreparedWithNote<NestedQuery>>, Error> {
         let prepare = || {
             let note = NestedQuery { form: query.clone(), at_once: OnceLock::new() };
-            Ok((self.adopt(Prepared::new(query, args)?), note))
+            let prepared = Prepared::new(query, args)?;
+            let computed_rules = |(input, arg): (&Input, &Argument)| match (input, arg) {
+                (Input::Rules(_), Argument::Data(rules)) => Some(rules.to_edn()).filter(mentions_construct),
+                _ => None,
+            };
+            let rules = Vec::from_iter(prepared.checked.query.inputs.iter().zip(args).map(computed_rules));
+            if rules.iter().any(Option::is_some) {
+                check_computed_subquery(query, &Vec::from_iter(rules.iter().map(Option::as_ref)))?;
+            }
+            Ok((self.adopt(prepared), note))
         };
         self.prepared.queries.get(args, |known| known.form == *query, prepare)
     }

@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use annals_db::internal::overlapped;
 use annals_db::{Db, T, Value, View};
 use annals_edn::Error;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -211,13 +212,17 @@ impl PlanCache {
         // the number of hidden changes must have no effect.
         let is_restricted = databases(bound).any(Db::is_restricted);
         let (mut key, mut ranges, mut largest) = (PlanKey::new(), Vec::new(), 0.0_f64);
-        for range in plans.asked.iter() {
-            if statistics.is_single(range) {
+        let count = |range: &&CountKey| {
+            (!statistics.is_single(range))
+                .then(|| statistics.measured(range, &plans.value_samples))
+                .transpose()
+        };
+        for (range, rows) in plans.asked.iter().zip(overlapped(plans.asked.iter(), count)) {
+            let Some(rows) = rows? else {
                 key.push(0);
                 ranges.push(Some(CountedRange { magnitude: 0, arguments: Vec::new() }));
                 continue;
-            }
-            let rows = statistics.measured(range, &plans.value_samples)?;
+            };
             let given = |var| Some((var, argument(bound, var).filter(|_| !is_restricted)?.clone()));
             let arguments: Option<Vec<_>> = range.variables().map(given).collect();
             key.push(magnitude(rows));
@@ -255,12 +260,15 @@ impl RecentCounts {
         let is_same = |(var, value): &(VarId, Value)| {
             argument(bound, *var).is_some_and(|given| given.as_ref().identical(&value.as_ref()))
         };
-        let mut key = PlanKey::new();
-        for (range, counted) in self.asked.iter().zip(&self.ranges) {
-            key.push(match counted {
-                Some(counted) if counted.arguments.iter().all(is_same) => counted.magnitude,
-                _ => magnitude(statistics.measured(range, &plans.value_samples)?),
-            });
+        let (mut key, mut changed) = (PlanKey::new(), SmallVec::<[usize; 8]>::new());
+        for counted in &self.ranges {
+            let known = counted.as_ref().filter(|counted| counted.arguments.iter().all(is_same));
+            changed.extend(known.is_none().then_some(key.len()));
+            key.push(known.map_or(0, |known| known.magnitude));
+        }
+        let count = |at: &&usize| statistics.measured(&self.asked[**at], &plans.value_samples);
+        for (at, rows) in changed.iter().zip(overlapped(&changed, count)) {
+            key[*at] = magnitude(rows?);
         }
         Ok(key)
     }

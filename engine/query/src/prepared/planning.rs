@@ -8,6 +8,7 @@
 use std::sync::{Arc, OnceLock};
 
 use annals_db::Incarnation;
+use annals_db::internal::attempted;
 use annals_edn::Error;
 use smallvec::SmallVec;
 
@@ -136,7 +137,7 @@ impl Prepared {
         reuses_shared: bool,
     ) -> Result<(ShapedPlan, bool), Error> {
         if bound.nothing {
-            return Ok((ShapedPlan::new(&self.checked, Plan::nothing()), false));
+            return Ok((ShapedPlan::new(&self.checked, &self.logic.nullable.vars, Plan::nothing()), false));
         }
         if let Some(own) = self.plans.own(&bound.sources) {
             let plans = if bound.fallback { &own.fallback_plans } else { &own.plans };
@@ -216,7 +217,13 @@ impl Prepared {
         let out: VarSet = self.checked.query.basis().iter().copied().collect();
         let is_bounded = self.page.is_some();
         let wanted = wanted_order(&self.checked, logic).map(|order| WantedOrder { is_bounded, ..order });
-        let plan = search::plan(logic, statistics, &out, wanted, dice)?;
-        Ok(ShapedPlan::new(&self.checked, plan))
+        let mut is_repeated = false;
+        let plan = attempted(|| {
+            if std::mem::replace(&mut is_repeated, true) {
+                statistics.forget();
+            }
+            search::plan(logic, statistics, &out, wanted, dice)
+        })?;
+        Ok(ShapedPlan::new(&self.checked, &self.logic.nullable.vars, plan))
     }
 }

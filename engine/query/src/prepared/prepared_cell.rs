@@ -112,13 +112,15 @@ impl<Note> Queries<Note> {
     }
 }
 
-/// The key for the schemas of the databases among `args`, and with `is_private` also for their incarnations.
+/// The key for the absent inputs and the schemas of the databases among `args`, and with `is_private` also for their incarnations.
 fn key(args: &[Argument], is_private: bool) -> u64 {
     let mut hasher = FxHasher::default();
     is_private.hash(&mut hasher);
-    for argument in args {
+    for (at, argument) in args.iter().enumerate() {
         if let Argument::Db(db) = argument {
             (db.schema().fingerprint(), is_private.then(|| db.incarnation())).hash(&mut hasher);
+        } else if argument.is_nil() {
+            at.hash(&mut hasher);
         }
     }
     hasher.finish()

@@ -44,7 +44,9 @@ fn form_bytes(form: &Edn) -> usize {
 
 /// The memory of a logical plan, which can be far larger than its query if that calls rules.
 pub(super) fn logic_bytes(logic: &LogicalPlan) -> usize {
-    QUERY_BYTES + logic.written.len() * NODE_BYTES + nodes_bytes(&logic.main, &mut FxHashSet::default())
+    let (stages, mut seen) = (logic.stages.iter().map(|stage| &stage.nodes), FxHashSet::default());
+    let nodes: usize = stages.chain([&logic.main]).map(|nodes| nodes_bytes(nodes, &mut seen)).sum();
+    QUERY_BYTES + logic.written.len() * NODE_BYTES + nodes
 }
 
 /// `seen` has the recursive rules that are counted already.

@@ -1,8 +1,10 @@
 //! Looks up entities by identifier and returns all of their attributes.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use annals_db::internal::overlapped;
 use annals_db::{Attribute, Cardinality, Db, EntityId, Keyword};
 use annals_edn::{Code, Edn, Error, Node};
 use rustc_hash::FxHashSet;
@@ -13,6 +15,8 @@ pub use crate::values::entity::{Entity, Navigated};
 /// How many values the map of one entity can repeat. A component with several owners appears under each of them, so
 /// every level of such components can double the size of the map.
 const MAX_REPEATED_VALUES: usize = 1_000_000;
+/// The number of components that are read together.
+const COMPONENTS: usize = 256;
 
 impl Entity {
     /// Resolves an id, ident or lookup ref to an entity, or to `None` if there is no match. An id always resolves.
@@ -39,12 +43,18 @@ impl Entity {
         let mut nodes =
             vec![TouchedEntity { entity: self.clone(), parent: None, depth: 0, held: Vec::new() }];
         let (mut at, mut seen, mut repeated) = (0, FxHashSet::default(), 0);
+        let read = |node: &&TouchedEntity| match cancel.load(Ordering::Relaxed) {
+            true => Err(Error::new(Code::Cancelled, "reading the entity was cancelled")),
+            false => node.entity.read(),
+        };
+        let mut ready = VecDeque::new();
         while at < nodes.len() {
-            if cancel.load(Ordering::Relaxed) {
-                return Err(Error::new(Code::Cancelled, "reading the entity was cancelled"));
+            if ready.is_empty() {
+                overlapped(nodes[at..].iter().take(COMPONENTS), read)
+                    .try_for_each(|facts| facts.map(|facts| ready.push_back(facts)))?;
             }
             let is_repeated = !seen.insert(nodes[at].entity.id());
-            for (attribute, values) in nodes[at].entity.read()? {
+            for (attribute, values) in ready.pop_front().unwrap_or_default() {
                 repeated += if is_repeated { values.len() } else { 0 };
                 if repeated > MAX_REPEATED_VALUES {
                     return Err(too_large(format!(
@@ -154,20 +164,20 @@ pub fn entities_until(
     keys: &[Keyword],
     cancel: &AtomicBool,
 ) -> Result<Vec<Edn>, Error> {
-    let one = |identifier: &Edn| {
+    let one = |identifier: &&Edn| {
         let Some(entity) = Entity::find(db, identifier)? else { return Ok(Edn::nil()) };
         if keys.is_empty() {
             return entity.touch_until(cancel);
         }
         let mut entries = Vec::with_capacity(keys.len());
-        for key in keys {
-            let shown = match key.as_str() {
-                "db/id" => Some(Edn::long(entity.id().as_long())),
-                _ => entity.get(key)?.map(|found| found.to_edn()),
-            };
-            entries.extend(shown.map(|shown| (Edn::new(Node::Keyword(key.clone())), shown)));
+        let get = |key: &&Keyword| match key.as_str() {
+            "db/id" => Ok(Some(Edn::long(entity.id().as_long()))),
+            _ => Ok(entity.get(key)?.map(|found| found.to_edn())),
+        };
+        for (key, shown) in keys.iter().zip(overlapped(keys, get)) {
+            entries.extend(shown?.map(|shown| (Edn::new(Node::Keyword(key.clone())), shown)));
         }
         Ok(Edn::map(entries))
     };
-    identifiers.iter().map(one).collect()
+    overlapped(identifiers, one).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::internal::shorten_to_page;
+use annals_db::internal::{shorten_to_page, to_the_end};
 use annals_db::{
     Attribute, Batch, Cardinality, Columns, Db, Direction, EntityId, Index, Key, Range, Scan, Value,
     ValueRef, ValueType,
@@ -111,6 +111,9 @@ impl IndexPull {
     pub fn run(&self, db: &Db) -> Result<Vec<Edn>, Error> {
         let mut pull = Pull::new(db, &self.selector)?;
         let (mut walk, mut forms) = (self.walk(db)?, Vec::new());
+        if self.limit.is_none() {
+            walk.scan = walk.scan.map(to_the_end);
+        }
         loop {
             match walk.next(WALKED)? {
                 entities if entities.is_empty() => return Ok(forms),

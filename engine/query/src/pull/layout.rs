@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use annals_db::{Attribute, Cardinality, Schema};
-use annals_edn::Edn;
+use annals_edn::{Edn, Keyword};
 
+use crate::batches::sort::SortKey;
 use crate::syntax::pull_pattern::{Pattern, Spec, Sub, Wildcard, Xform};
 use crate::values::saturating_usize;
 
@@ -24,6 +25,8 @@ pub(super) struct PatternLevel {
     pub(super) on_path: bool,
     /// the level has only the wildcard, as used for expanding components
     pub(super) whole: bool,
+    /// the level that expands the components that the wildcard finds
+    pub(super) parts: usize,
 }
 
 /// One attribute of a level.
@@ -37,6 +40,14 @@ pub(super) struct AttributeSlot {
     pub(super) default: Option<Edn>,
     pub(super) xform: Option<Xform>,
     pub(super) child: ReferencedEntities,
+    /// how the referenced entities are sorted
+    pub(super) order: Vec<(SortedBy, SortKey)>,
+}
+
+/// What a sort key reads from a referenced entity.
+pub(super) enum SortedBy {
+    Id,
+    Attribute(Arc<Attribute>),
 }
 
 /// How the entities that a slot refers to are output.
@@ -62,6 +73,11 @@ impl PatternLevel {
 }
 
 impl AttributeSlot {
+    /// The attribute to read, unless the slot cannot have a value.
+    pub(super) fn readable(&self) -> Option<&Attribute> {
+        self.attribute.as_deref().filter(|attribute| !self.reverse || attribute.is_ref())
+    }
+
     /// True if the values are output as a vector.
     pub(super) fn is_many(&self) -> bool {
         self.attribute.as_ref().is_some_and(|attribute| match self.reverse {
@@ -92,14 +108,28 @@ impl Layout {
         let number = self.levels.len();
         let (id, wildcard) = (pattern.id.clone(), pattern.wildcard);
         let (on_path, whole) = (wildcard.is_some(), wildcard.is_some() && pattern.specs.is_empty());
-        self.levels.push(PatternLevel { slots: Vec::new(), id, wildcard, on_path, whole });
+        self.levels.push(PatternLevel { slots: Vec::new(), id, wildcard, on_path, whole, parts: number });
+        let mut order = Vec::new();
         for spec in &pattern.specs {
-            let slot = self.slot(spec, wildcard, schema);
+            if let Some((names, keys)) = spec.as_order() {
+                // An unknown attribute has no values, so all entities tie.
+                let by = |name: &Keyword| match name.as_str() {
+                    "db/id" => Some(SortedBy::Id),
+                    _ => schema.attribute_of(name).cloned().map(SortedBy::Attribute),
+                };
+                order = keys.into_iter().filter_map(|key| Some((by(&names[key.column])?, key))).collect();
+                continue;
+            }
+            let slot =
+                AttributeSlot { order: std::mem::take(&mut order), ..self.slot(spec, wildcard, schema) };
             self.levels[number].on_path |= matches!(slot.child, ReferencedEntities::Recur(_));
             self.levels[number].slots.push(slot);
         }
         if wildcard.is_some() && self.levels[number].id.is_none() {
             self.levels[number].id = Some(id_key(wildcard));
+        }
+        if wildcard.is_some() {
+            self.levels[number].parts = self.everything(wildcard);
         }
         number
     }
@@ -127,19 +157,20 @@ impl Layout {
             default: spec.default.clone(),
             xform: spec.xform,
             child,
+            order: Vec::new(),
         }
     }
 
     /// The level that expands a component in full.
-    pub(super) fn everything(&mut self, like: Option<Wildcard>) -> usize {
+    fn everything(&mut self, like: Option<Wildcard>) -> usize {
         let wildcard = Some(like.unwrap_or(Wildcard::Symbol));
         let whole = |level: &PatternLevel| level.whole && level.wildcard == wildcard;
         if let Some(known) = self.levels.iter().position(whole) {
             return known;
         }
-        let id = Some(id_key(wildcard));
-        self.levels.push(PatternLevel { slots: Vec::new(), id, wildcard, on_path: true, whole: true });
-        self.levels.len() - 1
+        let (id, parts) = (Some(id_key(wildcard)), self.levels.len());
+        self.levels.push(PatternLevel { slots: Vec::new(), id, wildcard, on_path: true, whole: true, parts });
+        parts
     }
 }
 
@@ -151,10 +182,10 @@ pub(super) fn id_key(wildcard: Option<Wildcard>) -> Edn {
     }
 }
 
-fn underscored(attr: &annals_edn::Keyword, schema: &Schema) -> Option<Arc<Attribute>> {
+fn underscored(attr: &Keyword, schema: &Schema) -> Option<Arc<Attribute>> {
     let name = match attr.namespace() {
         Some(namespace) => format!("{namespace}/_{}", attr.name()),
         None => format!("_{}", attr.name()),
     };
-    schema.attribute_of(&annals_edn::Keyword::new(name)).cloned()
+    schema.attribute_of(&Keyword::new(name)).cloned()
 }

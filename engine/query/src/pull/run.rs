@@ -1,15 +1,19 @@
 //! Executes a pull one level at a time: first all entities of a level, then the entities that they refer to. It does
 //! not recurse on the stack, so only the configured limits bound the depth.
 //!
-//! Going down, [`read`] fills the levels with one index pass per attribute. Going up, [`assemble`] builds the maps,
+//! Going down, [`read`] fills the levels with one index pass per attribute ([`facts`]). Going up, [`assemble`] builds the maps,
 //! deepest level first.
 
 mod assemble;
+mod facts;
+mod order;
 mod read;
+mod wildcard;
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use annals_db::internal::{fetches_started, in_series, overlapped};
 use annals_db::{Column, Db, EntityId, Value};
 use annals_edn::{Code, Edn, Error};
 use smallvec::SmallVec;
@@ -20,6 +24,7 @@ use crate::governor::{Governor, Ungoverned};
 use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::identify;
+use facts::FactReader;
 
 /// The maximum number of entities that one pull can visit. In a recursion, an entity counts once for each path to it.
 pub const MAX_VISITED: usize = 4_000_000;
@@ -33,15 +38,33 @@ pub struct Pull<'a> {
     layout: Layout,
     cancel: &'a AtomicBool,
     governor: &'a dyn Governor,
+    totals: Totals,
 }
+
+/// The sums over the runs of a pull.
+#[derive(Default)]
+struct Totals {
+    entities: usize,
+    fetches: usize,
+    bytes: usize,
+}
+
+/// For callers that pull a long sequence of entities in batches.
+pub trait PullBatches {
+    /// The best size of the next batch. It grows once segments have to be fetched.
+    fn batch_rows(&self) -> usize;
+}
+
+/// The least and the greatest result of [`PullBatches::batch_rows`].
+const BATCH_ENTITIES: (usize, usize) = (256, 1 << 16);
+/// A larger batch should fetch this many segments, and have at most this many bytes.
+const BATCH_FETCHES: usize = 64;
+const BATCH_BYTES: usize = 16 << 20;
 
 static NEVER: AtomicBool = AtomicBool::new(false);
 
 /// The number of identifiers resolved between two cancellation checks.
 const IDENTIFIED: usize = 1024;
-
-/// A pull reports to its governor each time that it has grown by this many bytes.
-const REPORTED_BYTES: usize = 64 << 10;
 
 /// An entity to output at some level.
 #[derive(Clone, Copy)]
@@ -71,8 +94,10 @@ const NONE: u32 = u32::MAX;
 struct Visit {
     level: usize,
     nodes: Vec<PulledNode>,
-    /// one per slot of the level, plus one per attribute found by a wildcard
+    /// one per slot of the level, plus one per component attribute found by a wildcard
     read: Vec<AttributeRead>,
+    /// for each node, the rest of what a wildcard has found
+    scanned: Vec<wildcard::Entries>,
 }
 
 /// The data read for one attribute.
@@ -86,7 +111,7 @@ struct AttributeRead {
     shown: ValueDisplay,
 }
 
-/// A slot of the level, or an attribute that a wildcard found.
+/// A slot of the level, or a component attribute that a wildcard found.
 enum SlotRef {
     Slot(usize),
     Found(Box<super::layout::AttributeSlot>),
@@ -108,28 +133,24 @@ const ID: u32 = u32::MAX - 1;
 /// The state of a pull in progress.
 struct PullRun<'p, 'a> {
     pull: &'p Pull<'a>,
-    layout: &'p mut Layout,
+    layout: &'p Layout,
+    facts: FactReader<'p, 'a>,
     visits: Vec<Visit>,
     steps: Vec<PathStep>,
     /// each is shared by the steps that leave one entity
     lefts: Vec<RemainingRecursion>,
     nodes: usize,
-    /// the approximate size of all that has been read and assembled
-    bytes: Cell<usize>,
 }
 
-impl PullRun<'_, '_> {
-    /// Accounts for `bytes` that are about to be allocated.
-    fn grow(&self, bytes: usize) -> Result<(), Error> {
-        let before = self.bytes.get();
-        let after = before.saturating_add(bytes);
-        self.bytes.set(after);
-        if before / REPORTED_BYTES == after / REPORTED_BYTES {
-            return Ok(());
+impl PullBatches for Pull<'_> {
+    fn batch_rows(&self) -> usize {
+        let (Totals { entities, fetches, bytes }, (least, most)) = (&self.totals, BATCH_ENTITIES);
+        // Batches decide how many rows precede an error, which must not depend on hidden facts.
+        if *fetches == 0 || self.db.is_restricted() {
+            return least;
         }
-        self.pull.governor.reserve(after);
-        self.pull.governor.pace(0);
-        self.pull.check()
+        let fitting = BATCH_BYTES / bytes.div_ceil((*entities).max(1)).max(1);
+        (entities.saturating_mul(BATCH_FETCHES) / fetches).min(fitting).clamp(least, most)
     }
 }
 
@@ -143,7 +164,8 @@ impl<'a> Pull<'a> {
             return Err(Error::new(Code::InvalidView, "cannot pull from a history view")
                 .hint("use the current database or an as-of view"));
         }
-        Ok(Pull { db, layout: Layout::new(pattern, db.schema()), cancel: &NEVER, governor: &Ungoverned })
+        let layout = Layout::new(pattern, db.schema());
+        Ok(Pull { db, layout, cancel: &NEVER, governor: &Ungoverned, totals: Totals::default() })
     }
 
     /// Makes the pull fail with `CANCELLED` soon after `cancel` is set.
@@ -172,7 +194,23 @@ impl<'a> Pull<'a> {
     /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a subpattern on an attribute that is not a reference, `CANCELLED`, or
     /// an error from the store.
     pub fn run(&mut self, entities: &[u64]) -> Result<Vec<Edn>, Error> {
-        self.with_run(|run| {
+        let (least, _) = BATCH_ENTITIES;
+        let is_enlarged = entities.len().min(self.batch_rows()) > least;
+        match self.run_batch(entities) {
+            // The limit applies to each batch, and must not depend on the cache.
+            Err(error) if is_enlarged && error.code() == Code::PullTooDeep => {
+                let mut forms = Vec::with_capacity(entities.len());
+                for part in entities.chunks(least) {
+                    forms.append(&mut self.run_batch(part)?);
+                }
+                Ok(forms)
+            }
+            result => result,
+        }
+    }
+
+    fn run_batch(&mut self, entities: &[u64]) -> Result<Vec<Edn>, Error> {
+        self.with_run(entities.len(), |run| {
             if entities.is_sorted_by(|x, y| x < y) {
                 return run.read(entities).and_then(|()| run.assemble(None));
             }
@@ -190,19 +228,22 @@ impl<'a> Pull<'a> {
     /// # Errors
     /// The same as [`Pull::run`].
     pub fn reach(&mut self, entities: &[u64]) -> Result<Vec<u64>, Error> {
-        self.with_run(|run| {
+        self.with_run(entities.len(), |run| {
             run.read(entities)?;
             let nodes = run.visits.iter().flat_map(|visit| &visit.nodes);
             Ok(radix_sort::distinct(nodes.map(|node| node.entity).collect()).0)
         })
     }
 
-    fn with_run<R>(&mut self, work: impl FnOnce(&mut PullRun<'_, 'a>) -> R) -> R {
-        let mut layout = std::mem::replace(&mut self.layout, Layout { levels: Vec::new() });
-        let (visits, steps, lefts, bytes) = Default::default();
-        let result =
-            work(&mut PullRun { pull: self, layout: &mut layout, visits, steps, lefts, nodes: 0, bytes });
-        self.layout = layout;
+    fn with_run<R>(&mut self, entities: usize, work: impl FnOnce(&mut PullRun<'_, 'a>) -> R) -> R {
+        let (bytes, (visits, steps, lefts)) = (Cell::new(0), Default::default());
+        let (facts, started) = (FactReader { pull: self, bytes: &bytes }, fetches_started());
+        let mut run = PullRun { pull: self, layout: &self.layout, facts, visits, steps, lefts, nodes: 0 };
+        let result = in_series(self.totals.fetches, || work(&mut run));
+        let totals = &mut self.totals;
+        totals.entities = totals.entities.saturating_add(entities);
+        totals.fetches = totals.fetches.saturating_add(fetches_started().wrapping_sub(started));
+        totals.bytes = totals.bytes.saturating_add(bytes.get());
         result
     }
 
@@ -213,11 +254,11 @@ impl<'a> Pull<'a> {
     /// An error for an invalid identifier, and the errors of [`Pull::run`].
     pub fn run_identified(&mut self, entities: &[Edn]) -> Result<Vec<Edn>, Error> {
         let mut ids: Vec<Option<EntityId>> = Vec::with_capacity(entities.len());
-        for form in entities {
+        for id in overlapped(entities, |form| identify(self.db, form).map_err(|error| error.at(form.span))) {
             if ids.len().is_multiple_of(IDENTIFIED) {
                 self.check()?;
             }
-            ids.push(identify(self.db, form).map_err(|error| error.at(form.span))?);
+            ids.push(id?);
         }
         let known: Vec<u64> = ids.iter().flatten().map(|e| e.0).collect();
         let mut forms = self.run(&known)?.into_iter();

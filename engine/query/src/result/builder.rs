@@ -119,6 +119,13 @@ impl ResultBuilder<'_, '_> {
             for piece in self.distinct(&rows)?.chunks(BULK) {
                 groups.add(&rows.gather_all(piece), &check)?;
                 every_bulk(piece.len(), &check)?;
+                // With several aggregates, the groups can be much larger than their rows. Without a disk, rows that fit
+                // the limit can always be grouped.
+                let bytes = rows.bytes() + groups.bytes();
+                match all.has_disk {
+                    true => self.budget.check_bytes_now(bytes)?,
+                    false => self.budget.check_bytes(bytes.min(self.budget.ctx.limits.bytes))?,
+                }
             }
         }
         let mut groups = self.finish(groups)?;

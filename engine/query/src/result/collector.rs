@@ -6,6 +6,7 @@ use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, SOUND};
 use crate::batches::key_table::KeyTable;
+use crate::batches::nils::may_have_nil;
 use crate::batches::selection::selection;
 use crate::batches::sort;
 use crate::functions::kernels::TypedOperand;
@@ -43,7 +44,7 @@ pub(crate) struct Collector<'s> {
     pub mark: u32,
     /// an aggregate's error; deferred to the end, because a failed call in a later row takes precedence
     pub refusal: Option<Error>,
-    has_disk: bool,
+    pub has_disk: bool,
 }
 
 impl<'s> Collector<'s> {
@@ -77,6 +78,8 @@ impl<'s> Collector<'s> {
         let beyond = if key.descending { Comparison::Less } else { Comparison::Greater };
         let column = &basis.cols[key.column];
         let after = match last {
+            // Predicates order nil before every value.
+            _ if key.nil_is_greatest && (*last == Datum::Nil || may_have_nil(column)) => return None,
             // Predicates can see a tie in a slot where the sort order does not, and then let a later slot decide.
             Datum::Value(Value::Tuple(_)) => {
                 (0..basis.rows).map(|row| beyond.holds(compare(&column.get(row), last))).collect()

@@ -5,7 +5,6 @@ use annals_edn::Error;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::key_table::KeyTable;
-use crate::batches::sort;
 use crate::optimizations::Optimization;
 use crate::run::budget::Budget;
 use crate::run::paced;
@@ -57,9 +56,7 @@ impl EarlyDistinct {
         }
         let cols = frame.all_bound(basis)?;
         // Among identical rows that print differently, the least must be kept, which requires the sort.
-        if cols.is_empty()
-            || cols.iter().any(|col| matches!(col, FrameColumn::Decimals(_)) || sort::is_mixed(col))
-        {
+        if cols.is_empty() || cols.iter().any(|col| col.may_have_decimals()) {
             self.look = DistinctState::NoMore;
         }
         if matches!(self.look, DistinctState::NotYet) {

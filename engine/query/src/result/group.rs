@@ -47,19 +47,20 @@ impl<'s> GroupTable<'s> {
         let is_all_that_differs = |column: usize| {
             (0..shape.basis.len()).all(|other| other == column || shape.group_by.contains(&other))
         };
-        let accumulator = |(elem, column): (&FindElem, &usize)| {
-            Accumulator::new(match elem {
-                FindElem::Aggregate { aggregate: Aggregate::CountDistinct, .. }
-                    if distinct && is_all_that_differs(*column) =>
-                {
-                    Some(Aggregate::Count)
+        let accumulator = |at: usize| {
+            let FindElem::Aggregate { aggregate, var, .. } = shape.elements[at] else {
+                return Accumulator::new(None);
+            };
+            let state = match (shape.fractions[at], aggregate) {
+                (Some(fraction), _) => Accumulator::percentile(fraction),
+                (None, Aggregate::CountDistinct) if distinct && is_all_that_differs(shape.find[at]) => {
+                    Accumulator::new(Some(Aggregate::Count))
                 }
-                FindElem::Aggregate { aggregate, .. } => Some(*aggregate),
-                _ => None,
-            })
+                (None, _) => Accumulator::new(Some(aggregate)),
+            };
+            if shape.nullable.has(var) { state.skipping_nil(aggregate.of_no_values()) } else { state }
         };
-        let (columns, keys) =
-            (shape.elements.iter().zip(&shape.find).map(accumulator).collect(), shape.group_by.len());
+        let (columns, keys) = ((0..shape.elements.len()).map(accumulator).collect(), shape.group_by.len());
         let tables = |count: usize| (0..count).map(|_| KeyNumbers::new()).collect();
         let numbers = GroupNumbers { columns: tables(keys), pairs: tables(keys.saturating_sub(1)) };
         GroupTable { shape, numbers, counts: Vec::new(), columns, row_bytes: 0 }

@@ -4,6 +4,7 @@
 //! are sorted and deduplicated together, unless each lead value has only one row. Otherwise the [`whole`] result is
 //! materialized. Offset and limit are applied last. A page plan that finds too few rows gives way to its [`fallback`].
 
+pub(crate) mod complete;
 mod fallback;
 mod whole;
 
@@ -149,6 +150,7 @@ impl<'a> Rows<'a> {
             ctx,
             counters: RefCell::new(Counters::of(plan.steps + 1)),
             meter: ctx.timer.zip(ctx.reads).map(|(timer, reads)| Meter::new(timer, reads)),
+            thread: None,
         };
         let context = RunContext::new(bound, nested, resources);
         let pipe = (shape.mode != Mode::Whole)
@@ -345,7 +347,8 @@ impl<'a> Rows<'a> {
     /// As [`Rows::pull`], for a plan that produces the result order.
     fn stream(&mut self) -> Result<Option<OrderedRows>, Error> {
         let next = self.found()?;
-        let is_short = next.is_none() && self.pipe.as_ref().is_some_and(RunningPipeline::has_dropped_rows);
+        let is_short = next.is_none()
+            && (self.running.is_partial || self.pipe.as_ref().is_some_and(RunningPipeline::has_dropped_rows));
         // Whether a failed row is on the page depends on its exact place, which it loses when it bypasses a step.
         let has_failed = !self.context.errors.borrow().is_empty();
         if (is_short || has_failed) && self.fall_back() {

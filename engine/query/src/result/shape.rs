@@ -8,7 +8,7 @@ use crate::optimizations::Optimization;
 use crate::plan::steps::{Pipeline, Plan, unread};
 use crate::syntax::ast::FindElem;
 use crate::syntax::check::CheckedQuery;
-use crate::values::variable::VarId;
+use crate::values::variable::{VarId, VarSet};
 
 /// A plan and the result shape derived from it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -19,8 +19,8 @@ pub(crate) struct ShapedPlan {
 
 impl ShapedPlan {
     /// Derives the result shape for `plan`.
-    pub(crate) fn new(checked: &CheckedQuery, plan: Plan) -> ShapedPlan {
-        let shape = Arc::new(ResultShape::new(checked, &plan));
+    pub(crate) fn new(checked: &CheckedQuery, nullable: &VarSet, plan: Plan) -> ShapedPlan {
+        let shape = Arc::new(ResultShape::new(checked, nullable, &plan));
         ShapedPlan { plan: Arc::new(plan), shape }
     }
 }
@@ -34,6 +34,10 @@ pub(crate) struct ResultShape {
     /// basis column of each find element
     pub find: Vec<usize>,
     pub elements: Vec<FindElem>,
+    /// by find element: the fraction of a percentile
+    pub fractions: Vec<Option<f64>>,
+    /// the variables whose nil an aggregate skips
+    pub nullable: VarSet,
     /// with aggregates: the basis columns of the find elements that are not aggregated
     pub group_by: Vec<usize>,
     /// the sort keys of the groups, as indexes of find elements
@@ -60,7 +64,7 @@ pub(crate) enum Mode {
 
 impl ResultShape {
     /// Derives the result shape for `plan`.
-    pub(super) fn new(checked: &CheckedQuery, plan: &Plan) -> ResultShape {
+    pub(super) fn new(checked: &CheckedQuery, nullable: &VarSet, plan: &Plan) -> ResultShape {
         let query = &checked.query;
         let basis = query.basis();
         let at = |var: VarId| basis.iter().position(|known| *known == var).unwrap_or(0);
@@ -68,13 +72,9 @@ impl ResultShape {
         let aggregates = query.aggregates();
         let mut keys = Vec::new();
         if !aggregates {
-            for key in &query.order_by {
-                let var = match query.find.elements.get(key.column) {
-                    Some(elem) => elem.var(),
-                    None => query.with[key.column - query.find.elements.len()],
-                };
-                keys.push(SortKey { column: at(var), descending: key.descending, compared: true });
-            }
+            keys.extend(
+                query.sort_keys().map(|key| SortKey { column: at(query.sorted_var(key.column)), ..key }),
+            );
         }
         let canonical: Vec<usize> = checked.canonical.iter().map(|key| key.column).collect();
         keys.extend(canonical.iter().map(|column| SortKey::index(*column)));
@@ -88,11 +88,7 @@ impl ResultShape {
         if aggregates {
             let plain = || (0..find.len()).filter(|at| !matches!(elements[*at], FindElem::Aggregate { .. }));
             group_by.extend(plain().map(|at| find[at]));
-            group_order.extend(query.order_by.iter().map(|key| SortKey {
-                column: key.column,
-                descending: key.descending,
-                compared: true,
-            }));
+            group_order.extend(query.sort_keys());
             for column in canonical {
                 group_order.extend(plain().filter(|at| find[*at] == column).map(SortKey::index));
             }
@@ -101,6 +97,8 @@ impl ResultShape {
             basis,
             keys,
             find,
+            fractions: elements.iter().map(|element| query.percentile(element)).collect(),
+            nullable: nullable.clone(),
             elements,
             group_by,
             group_order,
@@ -109,7 +107,7 @@ impl ResultShape {
             mode,
             lean: Optimization::UnreadVariables
                 .applies(aggregates && plan.distinct)
-                .then(|| unread::without(&plan.root, unread::unread(query), &plan.fixed)),
+                .then(|| unread::without(&plan.root, unread::unread(query, nullable), &plan.fixed)),
             group_limit: None,
         }
     }

@@ -7,11 +7,13 @@
 
 use std::sync::atomic::AtomicBool;
 
+use annals_db::internal::overlapped;
 use annals_db::{Column, Db};
 use annals_edn::{Edn, Error, Node};
 
 use crate::governor::Governor;
 use crate::pull::Pull;
+use crate::pull::run::PullBatches;
 use crate::result::rows::RowBatch;
 use crate::syntax::ast::{FindElem, FindShape, KeyKind, PullSpec, Query, ReturnMap};
 use crate::syntax::check::CheckedQuery;
@@ -132,6 +134,12 @@ impl<'a> Shaper<'a> {
     }
 }
 
+impl PullBatches for Shaper<'_> {
+    fn batch_rows(&self) -> usize {
+        self.pulls.iter().flatten().map(|(_, pull)| pull.batch_rows()).min().unwrap_or(1)
+    }
+}
+
 impl Query {
     /// Whether a relation is a set, meaning that its rows are distinct and no order was requested.
     #[must_use]
@@ -177,7 +185,7 @@ fn pulled(db: &Db, pull: &mut Pull<'_>, column: &DatumColumn) -> Result<Vec<Edn>
     if let DatumColumn::Stored(Column::Ref(entities)) = column {
         return pull.run(entities);
     }
-    let ids = (0..column.len()).map(|row| identify::entity(db, &column.get(row)));
+    let ids = overlapped(0..column.len(), |row| identify::entity(db, &column.get(*row)));
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
     let known: Vec<u64> = ids.iter().flatten().map(|e| e.0).collect();
     let mut forms = pull.run(&known)?.into_iter();

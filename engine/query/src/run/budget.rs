@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use annals_db::segment::Reads;
 use annals_edn::{Code, Error};
 
+use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::governor::{Governor, Ungoverned};
+use crate::run::crew_memory::ThreadMemory;
 use crate::run::meter::{Meter, Timer};
 
 /// The limits and the cancellation flag of a query.
@@ -62,7 +64,7 @@ impl Default for QueryCtx<'_> {
 impl<'a> QueryCtx<'a> {
     /// [`Budget::check`] for work that precedes the run.
     pub(crate) fn check(self) -> Result<(), Error> {
-        Budget { ctx: self, counters: RefCell::default(), meter: None }.check()
+        Budget::new(self).check()
     }
 
     /// The governor of the timer.
@@ -110,9 +112,16 @@ pub(crate) struct Budget<'a> {
     pub counters: RefCell<Counters>,
     /// set if the run is measured
     pub meter: Option<Meter<'a>>,
+    /// set if the run is parallel
+    pub thread: Option<&'a ThreadMemory<'a>>,
 }
 
-impl Budget<'_> {
+impl<'a> Budget<'a> {
+    /// An unused budget of one thread, without measurements.
+    pub(crate) fn new(ctx: QueryCtx<'a>) -> Budget<'a> {
+        Budget { ctx, counters: RefCell::default(), meter: None, thread: None }
+    }
+
     /// Runs `work` and, in a measured run, charges it to `step`.
     pub(crate) fn measure<R>(&self, step: usize, work: impl FnOnce() -> R) -> R {
         match &self.meter {
@@ -126,6 +135,11 @@ impl Budget<'_> {
     /// # Errors
     /// `CANCELLED`, `DEADLINE_EXCEEDED`, `ROWS_BUDGET_EXCEEDED`.
     pub(crate) fn check(&self) -> Result<(), Error> {
+        if let Some(thread) = self.thread {
+            // Helpers stop before `pace`, in which a governor that is short of memory would end the query.
+            thread.check_governor();
+            self.check_cancelled()?;
+        }
         if let Some(timer) = self.ctx.timer {
             let elapsed = timer.elapsed();
             if elapsed > self.ctx.limits.time && !self.ctx.cancel.load(Ordering::Relaxed) {
@@ -148,7 +162,7 @@ impl Budget<'_> {
     }
 
     fn check_cancelled(&self) -> Result<(), Error> {
-        match self.ctx.cancel.load(Ordering::Relaxed) {
+        match self.ctx.cancel.load(Ordering::Relaxed) || self.thread.is_some_and(ThreadMemory::is_exhausted) {
             true => Err(Error::new(Code::Cancelled, "the query was cancelled")),
             false => Ok(()),
         }
@@ -223,12 +237,28 @@ impl Budget<'_> {
         bytes <= self.share() && self.is_available(bytes)
     }
 
-    /// Whether the query can hold `bytes` without exceeding its limit or waiting for memory.
-    pub(crate) fn is_available(&self, bytes: usize) -> bool {
-        bytes <= self.ctx.limits.bytes && self.ctx.governor().try_reserve(bytes)
+    /// As [`Budget::may_keep`], for a table that is not built yet, and that all threads of the run would share.
+    pub(crate) fn may_build(&self, bytes: usize) -> bool {
+        bytes <= self.share() && self.ctx.governor().try_reserve(bytes)
     }
 
-    /// Enforces the memory limit on `bytes` of retained rows, and waits until that much memory is available.
+    /// Whether the query can hold `bytes` without exceeding its limit or waiting for memory.
+    pub(crate) fn is_available(&self, bytes: usize) -> bool {
+        match self.thread {
+            Some(thread) => thread.try_hold(bytes),
+            None => bytes <= self.ctx.limits.bytes && self.ctx.governor().try_reserve(bytes),
+        }
+    }
+
+    /// Counts a batch, with the strings that it keeps in segments, toward the size of a thread of a parallel run.
+    pub(crate) fn observe(&self, frame: &DataFrame) {
+        if let Some(thread) = self.thread {
+            thread.observe(frame.bytes() + frame.cols.iter().map(FrameColumn::pinned_bytes).sum::<usize>());
+        }
+    }
+
+    /// Enforces the memory limit on `bytes` of retained rows, and waits until that much memory is available. A
+    /// parallel run is cancelled instead of waiting.
     ///
     /// # Errors
     /// `MEMORY_BUDGET_EXCEEDED`, `CANCELLED`.
@@ -236,7 +266,10 @@ impl Budget<'_> {
         if bytes > self.ctx.limits.bytes {
             return Err(self.out_of_memory(bytes));
         }
-        self.ctx.governor().reserve(bytes);
+        match self.thread {
+            Some(thread) => thread.hold(bytes),
+            None => self.ctx.governor().reserve(bytes),
+        }
         self.check_cancelled()
     }
 

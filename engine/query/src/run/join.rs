@@ -135,6 +135,7 @@ impl HashJoin {
         let has_choice = run.context.resources.is_some() && !self.hash.keys.is_empty();
         let mut all = GatheredRows::default();
         let mut scan = RunningPipeline::new(&self.hash.build, run.context.constants.clone(), None);
+        scan.expect_to_finish();
         while let Some(frame) = scan.next(run)? {
             let bytes = if has_choice { all.most_bytes() + frame.bytes() } else { 0 };
             if bytes > run.budget.ctx.limits.bytes {
@@ -153,6 +154,7 @@ impl HashJoin {
         let (mut wanted, mut all) = (KeyTable::new(keys.len()), GatheredRows::default());
         pace::insert(&run.budget.pace(), &mut wanted, &frame.all_bound(keys)?, frame.rows, |_, _, _| {})?;
         let mut scan = RunningPipeline::new(&self.hash.build, run.context.constants.clone(), None);
+        scan.expect_to_finish();
         while let Some(other) = scan.next(run)? {
             let ids = wanted.find(&other.all_bound(keys)?, other.rows);
             all.add(run.budget, other.gather_all(&selected(ids.iter().map(|id| *id != NONE))))?;

@@ -19,6 +19,7 @@ use annals_edn::{Code, Error};
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::optimizations::Optimization;
 use crate::plan::steps::{LookupBy, LookupStep};
+use crate::run::budget::Budget;
 use crate::run::context::Execution;
 use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::lookup::matches::DistinctKeys;
@@ -33,7 +34,7 @@ use crate::values::variable::{VarId, VarSet};
 /// The maximum number of rows that a buffered batch is expected to produce.
 const MAX_BUFFERED_ROWS: usize = 1 << 21;
 /// The assumed size of a buffered row, with the lists that sort and join it.
-const BUFFERED_ROW_BYTES: usize = 96;
+pub(super) const BUFFERED_ROW_BYTES: usize = 96;
 /// With this many rows and this many matches per key, testing all their pairs is slower than hashing.
 const REPEATS: usize = 4;
 
@@ -47,12 +48,13 @@ pub(crate) struct LookupJoin {
     expected_rows: usize,
     /// the preferred batch size, or zero
     wanted_rows: usize,
+    allows_large_batches: bool,
 }
 
 impl LookupJoin {
     /// Creates the operator for step `id`.
     pub(crate) fn new(id: usize, lookup: Arc<LookupStep>) -> LookupJoin {
-        LookupJoin { id, lookup, expected_rows: 0, wanted_rows: 0 }
+        LookupJoin { id, lookup, expected_rows: 0, wanted_rows: 0, allows_large_batches: true }
     }
 
     fn strategy(
@@ -149,6 +151,11 @@ impl LookupJoin {
     }
 }
 
+/// The largest batch that fits in memory, for a step that has turned `taken` rows into `made`.
+pub(super) fn most_buffered_rows(budget: &Budget<'_>, taken: usize, made: usize) -> usize {
+    MAX_BUFFERED_ROWS.min(budget.share() / BUFFERED_ROW_BYTES) / made.div_ceil(taken.max(1)).max(1)
+}
+
 /// The distinct transactions that `var` names in `frame`, ascending.
 fn transactions(run: Execution<'_, '_>, frame: &DataFrame, var: VarId) -> Result<Vec<u64>, Error> {
     let keys = DistinctKeys::of(run.budget, frame.bound(var)?, frame.rows)?.distinct;
@@ -173,17 +180,17 @@ impl BatchOperator for LookupJoin {
             return self.join_by_index(run, (&request, tx), frame, keep);
         }
         let request = LookupRequest::new(&run.context.sources, &frame, (&lookup.pattern, lookup.by), keep);
+        self.allows_large_batches = !request.is_unbounded();
         match self.strategy(run, &request, &frame).map_err(|error| error.at(lookup.pattern.at))? {
             Strategy::Index => self.join_by_index(run, (&request, lookup.key), frame, keep),
             Strategy::Table(table) => {
-                self.wanted_rows = 0;
+                (self.wanted_rows, self.allows_large_batches) = (0, false);
                 table.join(run.budget, frame, lookup.key, request.outs.first().map(|(_, var)| *var), keep)
             }
             Strategy::LargeBatches { useful_rows } => {
                 let taken = frame.rows;
                 let joined = self.join_by_index(run, (&request, lookup.key), frame, keep)?;
-                let most = MAX_BUFFERED_ROWS.min(run.budget.share() / BUFFERED_ROW_BYTES);
-                self.wanted_rows = useful_rows.min(most / joined.rows.div_ceil(taken).max(1));
+                self.wanted_rows = useful_rows.min(most_buffered_rows(run.budget, taken, joined.rows));
                 Ok(joined)
             }
         }
@@ -199,5 +206,9 @@ impl BatchOperator for LookupJoin {
 
     fn wanted_rows(&self) -> usize {
         self.wanted_rows
+    }
+
+    fn allows_large_batches(&self) -> bool {
+        self.allows_large_batches
     }
 }

@@ -49,8 +49,10 @@ fn check_texts<'c>(
     cols: impl Iterator<Item = &'c FrameColumn>,
     rows: usize,
 ) -> Result<(), Error> {
-    let copied =
-        |col: &FrameColumn| if let FrameColumn::Data(data) = col { copied_bytes(data, rows) } else { 0 };
+    let copied = |col: &FrameColumn| match col.without_nils() {
+        FrameColumn::Data(data) => copied_bytes(data, rows),
+        _ => 0,
+    };
     budget.check_bytes(cols.map(copied).sum())
 }
 
@@ -129,7 +131,7 @@ pub(crate) fn frame_column(
 ) -> Result<FrameColumn, Error> {
     match from {
         FrameColumn::Data(data) => column(budget, data, rows).map(FrameColumn::Data),
-        other => Ok(other.gather(rows)),
+        other => check_texts(budget, [other].into_iter(), rows.len()).map(|()| other.gather(rows)),
     }
 }
 

@@ -3,14 +3,15 @@
 //! The work is divided into *morsels*, which are ranges of the scan. If the pipeline starts with few rows, or with
 //! steps that must see all rows, the morsels are slices of their output instead. Each thread passes the next morsel
 //! through its own operators into its own sink. The query's thread works until no morsels remain. Between morsels, it
-//! starts helper threads if cores are idle. Helpers stop when other queries arrive.
+//! starts helper threads if cores are idle and there is memory for them. Helpers stop when other queries arrive, or when
+//! the threads have become too large.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use annals_db::Range;
+use annals_db::internal::{fetches_started, in_series};
 use annals_db::range::BATCH_ROWS;
 use annals_edn::{Code, Error};
 
@@ -19,6 +20,7 @@ use crate::optimizations::Switches;
 use crate::plan::steps::{Pipeline, Step, StepKind};
 use crate::run::budget::{Budget, Counters, QueryCtx};
 use crate::run::context::{Execution, RunContext};
+use crate::run::crew_memory::{CrewMemory, ThreadMemory};
 use crate::run::pipeline::{self, RunningPipeline, is_nested};
 use crate::run::resources::Resources;
 
@@ -32,11 +34,13 @@ const SLICES: usize = 16;
 const SCANNED_ROW: f64 = 30.0;
 /// The share of a pipeline's cost below which its first steps are cheap.
 const CHEAP_START: f64 = 0.3;
+/// A thread that has fetched segments takes this many morsels as one, so that they share their round trips.
+const COLD_MORSELS: usize = 64;
 const STACK_BYTES: usize = 8 << 20;
 
 /// The destination of one thread's rows.
 pub(crate) trait Sink: Send {
-    /// Adds rows, which arrive in no particular order.
+    /// Adds rows, which arrive in no particular order, and checks its new size against `budget`.
     fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error>;
 
     /// The approximate size in bytes.
@@ -58,8 +62,6 @@ struct SharedWork<S> {
     sinks: Vec<S>,
     /// the totals of all completed morsels
     counters: Counters,
-    /// the size of all sinks and of the precomputed rows
-    bytes: usize,
     failure: Option<Error>,
 }
 
@@ -68,6 +70,7 @@ struct Crew<'c, S> {
     steps: Pipeline,
     ctx: QueryCtx<'c>,
     new_sink: &'c (dyn Fn() -> S + Sync),
+    memory: CrewMemory<'c>,
     shared: Mutex<SharedWork<S>>,
 }
 
@@ -75,6 +78,7 @@ struct Crew<'c, S> {
 ///
 /// # Errors
 /// Source and budget errors, and `CANCELLED`. `FUNCTION_FAILED`, without naming a row, as soon as a call fails.
+/// `MEMORY_BUDGET_EXCEEDED` if the threads together need more memory than is available now.
 pub(crate) fn run<S: Sink>(
     run: Execution<'_, '_>,
     pipeline: &Pipeline,
@@ -93,10 +97,15 @@ pub(crate) fn run<S: Sink>(
     }
     let counters = run.budget.counters.borrow().clone();
     let bytes = if let Some(Morsel::Rows(made, _)) = morsels.front() { made.bytes() } else { 0 };
-    let shared = Mutex::new(SharedWork { morsels, sinks: Vec::new(), counters, bytes, failure: None });
+    let shared = Mutex::new(SharedWork { morsels, sinks: Vec::new(), counters, failure: None });
     let steps = Pipeline { steps: pipeline.steps[done..].to_vec(), ..*pipeline };
-    let crew = Crew { steps, ctx: run.budget.ctx, new_sink, shared };
+    let ctx = run.budget.ctx;
+    let memory = CrewMemory::new(ctx.governor(), ctx.limits.bytes, bytes);
+    let crew = Crew { steps, ctx, new_sink, memory, shared };
     crew.lead(run.context, resources);
+    if crew.memory.is_exhausted() {
+        return Err(Error::new(Code::MemoryBudgetExceeded, "there is no memory for several threads"));
+    }
     let SharedWork { sinks, counters, failure, .. } =
         crew.shared.into_inner().unwrap_or_else(PoisonError::into_inner);
     run.budget.counters.replace(counters);
@@ -139,31 +148,44 @@ fn morsels(
     Ok(Some((done, (0..made.rows).step_by(each).map(slice).collect())))
 }
 
+/// Takes up to `count` morsels as one.
+fn take_adjacent(morsels: &mut VecDeque<Morsel>, count: usize) -> Option<Morsel> {
+    let mut all = morsels.pop_front()?;
+    match (&mut all, morsels.drain(..morsels.len().min(count - 1)).next_back()) {
+        (Morsel::Range(all), Some(Morsel::Range(last))) => all.end = last.end,
+        (Morsel::Rows(_, all), Some(Morsel::Rows(_, last))) => all.end = last.end,
+        _ => {}
+    }
+    Some(all)
+}
+
 /// True for a step that must see all its rows, or whose work every thread would repeat.
 fn runs_alone(step: &Step) -> bool {
-    use StepKind::{Closure, Distinct, Extremum, Fixpoint, Scan};
-    matches!(step.kind, Scan(_) | Distinct { .. } | Extremum(_) | Closure(_) | Fixpoint(_)) || is_nested(step)
+    use StepKind::{Closure, Distinct, Extremum, Fixpoint, Scan, Window};
+    matches!(step.kind, Scan(_) | Distinct { .. } | Extremum(_) | Closure(_) | Fixpoint(_) | Window(_))
+        || is_nested(step)
 }
 
 impl<S: Sink> Crew<'_, S> {
     /// Works until no morsel is left and every helper has finished.
     fn lead(&self, context: &RunContext<'_>, resources: &Resources) {
         thread::scope(|scope| {
-            let (mut helpers, mut traffic) =
-                (Vec::<thread::ScopedJoinHandle<'_, ()>>::new(), resources.traffic());
-            self.work(&context.fork(), || {
-                helpers.retain(|helper| !helper.is_finished());
-                let wanted = resources.threads_per_query.min(self.shared().morsels.len());
-                for core in traffic.take_cores(wanted.saturating_sub(helpers.len() + 1)) {
+            let (own, mut traffic) = (self.memory.lead(), resources.traffic());
+            self.work(&context.fork(), &own, || {
+                let threads = resources.threads_per_query.min(self.shared().morsels.len());
+                let wanted = threads.saturating_sub(self.memory.helpers() + 1).min(own.room_for_helpers());
+                for core in traffic.take_cores(wanted) {
+                    let Some(memory) = own.helper() else { break };
                     let (context, mut traffic) = (context.fork(), resources.traffic());
                     let switches = Switches::current();
                     let help = move || {
                         Switches::inherit(switches);
-                        core.run(|| self.work(&context, || !traffic.is_crowded()));
+                        let goes_on = || !traffic.is_crowded() && memory.keeps_helping();
+                        core.run(|| self.work(&context, &memory, goes_on));
                     };
                     let thread = thread::Builder::new().name("query-helper".into()).stack_size(STACK_BYTES);
                     // If the thread cannot be spawned, the query continues without it.
-                    helpers.extend(thread.spawn_scoped(scope, help));
+                    let _ = thread.spawn_scoped(scope, help);
                 }
                 true
             });
@@ -171,29 +193,36 @@ impl<S: Sink> Crew<'_, S> {
     }
 
     /// Processes morsels until none is left or `goes_on` returns false.
-    fn work(&self, context: &RunContext<'_>, mut goes_on: impl FnMut() -> bool) {
-        let mut sink = self.shared().sinks.pop().unwrap_or_else(self.new_sink);
-        let budget = Budget { ctx: self.ctx, counters: RefCell::default(), meter: None };
+    fn work(&self, context: &RunContext<'_>, memory: &ThreadMemory<'_>, mut goes_on: impl FnMut() -> bool) {
+        let left = self.shared().sinks.pop().inspect(|sink| memory.take_sink(sink.bytes()));
+        let mut sink = left.unwrap_or_else(self.new_sink);
+        let budget = Budget { thread: Some(memory), ..Budget::new(self.ctx) };
         let run = Execution { budget: &budget, context, tables: None };
         let mut pipe = RunningPipeline::new(&self.steps, context.constants.clone(), None).patient();
+        let (started, mut count) = (fetches_started(), 1);
         while goes_on() {
-            let Some(morsel) = self.shared().morsels.pop_front() else { break };
+            let Some(morsel) = take_adjacent(&mut self.shared().morsels, count) else { break };
             match morsel {
                 Morsel::Range(part) => pipe.again(context.constants.clone(), Some(part)),
                 Morsel::Rows(made, rows) => pipe.again(made.slice(rows), None),
             }
-            if let Err(error) = self.drain(run, &mut pipe, &mut sink) {
+            let before = fetches_started();
+            let drained = in_series(before.wrapping_sub(started), || self.drain(run, &mut pipe, &mut sink));
+            count = if fetches_started() == before { 1 } else { COLD_MORSELS };
+            if let Err(error) = drained {
                 let mut shared = self.shared();
                 shared.morsels.clear();
                 shared.failure.get_or_insert(error);
             }
+            memory.end_morsel(sink.bytes());
         }
+        memory.leave_sink(sink.bytes());
         let ((datoms, produced), mut shared) = (context.nested.spent(), self.shared());
         shared.counters.add(&Counters { datoms, produced, ..budget.counters.take() });
         shared.sinks.push(sink);
     }
 
-    /// Processes one morsel. The row and memory limits apply to the total of all threads.
+    /// Processes one morsel. The row limits apply to the total of all threads.
     fn drain<'a>(
         &self,
         run: Execution<'_, 'a>,
@@ -210,13 +239,8 @@ impl<S: Sink> Crew<'_, S> {
             if (0..frame.marks.len()).any(|row| frame.marked(row)) {
                 return Err(Error::new(Code::FunctionFailed, "a function failed on a row"));
             }
-            let held = sink.bytes();
+            run.budget.observe(&frame);
             sink.add(run.budget, frame)?;
-            if sink.bytes() != held {
-                let mut shared = self.shared();
-                shared.bytes = (shared.bytes + sink.bytes()).saturating_sub(held);
-                run.budget.check_bytes_now(shared.bytes)?;
-            }
         }
         if run.context.rescans.get() > 0 {
             return Err(Error::new(

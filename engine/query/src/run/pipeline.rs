@@ -4,12 +4,14 @@
 //! to one batch, or holds rows back until its input ends. Execution is therefore a loop without recursion, regardless of
 //! the length of the plan.
 
+mod cold;
 mod composite;
 mod scan;
 
 use std::sync::Arc;
 
 use annals_db::Range;
+use annals_db::internal::{fetches_started, in_series};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
@@ -29,9 +31,11 @@ use crate::run::paced::GatheredRows;
 use crate::run::range_join::RangeJoin;
 use crate::run::reorder::{FirstRows, SortByEntity};
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
-use crate::run::union::UnionJoin;
+use crate::run::union::{LeftJoin, UnionJoin};
+use crate::run::window::WindowRows;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
+use cold::{ColdRun, Usage};
 use scan::PipelineScan;
 pub(crate) use scan::{positions, split};
 
@@ -51,6 +55,11 @@ pub(crate) trait BatchOperator: Send {
     /// The batch size that it prefers from now on; zero if it has no preference.
     fn wanted_rows(&self) -> usize {
         0
+    }
+
+    /// False if a larger batch would save it no fetches, or could need far more memory than its output.
+    fn allows_large_batches(&self) -> bool {
+        true
     }
 
     /// The input rows that the last call of `apply` left unprocessed, because its output was large enough.
@@ -89,6 +98,10 @@ pub(crate) struct RunningPipeline<'a> {
     seeded: usize,
     /// the caller consumes all rows before using any
     is_patient: bool,
+    /// the caller does not stop before the end
+    is_complete: bool,
+    /// set once it has fetched a segment
+    cold: Option<Box<ColdRun>>,
 }
 
 /// Rows buffered before a step that works best on large batches.
@@ -143,6 +156,8 @@ impl<'a> RunningPipeline<'a> {
             pending: Vec::new(),
             start,
             is_patient: false,
+            is_complete: false,
+            cold: None,
         }
     }
 
@@ -151,7 +166,14 @@ impl<'a> RunningPipeline<'a> {
         self.waiting.iter_mut().for_each(|waiting| waiting.enough = TOGETHER);
         self.after.iter_mut().for_each(|(_, operator)| operator.expect_all_rows());
         self.is_patient = true;
+        self.expect_to_finish();
         self
+    }
+
+    /// Announces that the caller does not stop before the end, so that segments can be fetched far ahead.
+    pub(crate) fn expect_to_finish(&mut self) {
+        self.is_complete = true;
+        self.scan.iter_mut().for_each(|scan| scan.is_complete = true);
     }
 
     /// Restarts a finished pipeline with other seeds, or on another part of its scan. Steps keep their cached state.
@@ -167,6 +189,7 @@ impl<'a> RunningPipeline<'a> {
     /// # Errors
     /// Source and budget errors, and `CANCELLED`.
     pub(crate) fn next(&mut self, run: Execution<'_, 'a>) -> Result<Option<DataFrame>, Error> {
+        let started = fetches_started();
         loop {
             let (mut at, mut frame, mut last) = match self.piece(run)? {
                 Some((at, frame)) => (at, frame, false),
@@ -176,41 +199,56 @@ impl<'a> RunningPipeline<'a> {
                 },
             };
             while at < self.after.len() && (frame.rows > 0 || last) {
-                if let Some(waiting) = self.waiting.iter_mut().find(|waiting| waiting.step == at) {
-                    frame = waiting.with(run.budget, frame, std::mem::take(&mut last))?;
-                    if frame.rows == 0 {
-                        break;
-                    }
-                } else if frame.rows > self.most(run, at) {
+                if self.cold.is_some() || fetches_started() != started {
+                    self.prepare_cold_step(run, at);
+                }
+                let buffer = self.waiting.iter().position(|waiting| waiting.step == at);
+                // An earlier step of a cold run may have produced far more rows than this one wants.
+                let enough = buffer.map_or(0, |buffer| self.waiting[buffer].enough);
+                let is_resized = self.cold.as_ref().is_some_and(|cold| cold.may_buffer);
+                if (buffer.is_none() || is_resized) && frame.rows > self.most(run, at).max(enough) {
                     self.pending.push(PendingRows { step: at, frame, from: 0 });
                     frame = DataFrame::empty(0);
                     break;
                 }
-                let (step, operator) = &mut self.after[at];
-                let (rescans, wanted, taken) =
-                    (run.context.rescans.get(), operator.wanted_rows(), frame.rows);
-                frame = pass(run, step, operator.as_mut(), frame)?;
-                self.pending.extend(operator.take_rest().map(|frame| PendingRows {
-                    step: at,
-                    frame,
-                    from: 0,
-                }));
-                let wants = operator.wanted_rows();
-                if wanted > 0 || wants > 0 {
-                    self.buffer(at, if self.is_patient { wants } else { wants.min(taken * GROWTH) });
+                if let Some(buffer) = buffer {
+                    frame = self.waiting[buffer].with(run.budget, frame, std::mem::take(&mut last))?;
+                    if frame.rows == 0 {
+                        break;
+                    }
                 }
-                // The step rescans for every batch, however small, so buffer its input from now on.
-                if run.context.rescans.get() > rescans
-                    && self.waiting.iter().all(|waiting| waiting.step != at)
-                {
-                    self.buffer(at, TOGETHER);
-                }
+                frame = self.apply(run, at, frame)?;
                 at += 1;
             }
             if frame.rows > 0 {
                 return Ok(Some(frame));
             }
         }
+    }
+
+    /// Applies step `at`, and chooses the size of its next batch.
+    fn apply(&mut self, run: Execution<'_, 'a>, at: usize, frame: DataFrame) -> Result<DataFrame, Error> {
+        let (before, series) = (Usage::now(run), self.cold.as_ref().map_or(0, |cold| cold.fetches));
+        if self.cold.is_some() {
+            in_series(series, || self.fetch_lookups(run, at, &frame));
+        }
+        let (step, operator) = &mut self.after[at];
+        let (rescans, wanted, taken) = (run.context.rescans.get(), operator.wanted_rows(), frame.rows);
+        let frame = in_series(series, || pass(run, step, operator.as_mut(), frame))?;
+        self.pending.extend(operator.take_rest().map(|frame| PendingRows { step: at, frame, from: 0 }));
+        let wants = operator.wanted_rows();
+        let wants = if self.is_patient { wants } else { wants.min(taken * GROWTH) };
+        // A step that rescans does so for every batch, however small, so its input is buffered from now on.
+        let has_rescanned = run.context.rescans.get() > rescans;
+        if let Some(rows) = self.cold_batch_rows(run, at, before, (taken, &frame)) {
+            self.buffer(at, rows.max(wants).max(if has_rescanned { TOGETHER } else { 0 }));
+        } else if wanted > 0 || wants > 0 {
+            self.buffer(at, wants);
+        }
+        if has_rescanned && self.waiting.iter().all(|waiting| waiting.step != at) {
+            self.buffer(at, TOGETHER);
+        }
+        Ok(frame)
     }
 
     /// Collects the next input of step `at`, whose buffer is empty, into a batch of `rows` rows.
@@ -261,11 +299,7 @@ impl<'a> RunningPipeline<'a> {
 
     /// The number of input rows per invocation of step `at`: fewer if it has a high fan-out.
     fn most(&self, run: Execution<'_, '_>, at: usize) -> usize {
-        let step = &self.after[at].0;
-        let before = match at.checked_sub(1) {
-            Some(before) => self.after[before].0.rows,
-            None => self.scan.as_ref().map_or(self.seeded as f64, |scan| scan.step.rows),
-        };
+        let (step, before) = (&self.after[at].0, self.estimated_input(at));
         match run.budget.counters.borrow().steps.get(step.id) {
             Some(&(taken, made)) if taken > 0 => {
                 let fit = MADE.saturating_mul(taken) / made.max(1);
@@ -273,6 +307,14 @@ impl<'a> RunningPipeline<'a> {
             }
             _ if step.rows > before.max(1.0) * MULTIPLIES => FIRST_PIECE,
             _ => PIECE,
+        }
+    }
+
+    /// The estimated number of rows that reach step `at`.
+    fn estimated_input(&self, at: usize) -> f64 {
+        match at.checked_sub(1) {
+            Some(before) => self.after[before].0.rows,
+            None => self.scan.as_ref().map_or(self.seeded as f64, |scan| scan.step.rows),
         }
     }
 
@@ -355,6 +397,7 @@ fn pass(
     operator: &mut dyn BatchOperator,
     frame: DataFrame,
 ) -> Result<DataFrame, Error> {
+    run.budget.observe(&frame);
     run.budget
         .check()
         .and_then(|()| run.budget.measure(step.id, || pass_around(run, step, operator, frame)))
@@ -410,6 +453,8 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
         StepKind::Extremum(extremum) => Box::new(ExtremumJoin::new(step.id, extremum.clone())),
         StepKind::Exists(exists) => Box::new(SemiJoin::new(exists.clone())),
         StepKind::Union(union) => Box::new(UnionJoin::new(union.clone())),
+        StepKind::Optional(body, nil_keys) => Box::new(LeftJoin::new(body.clone(), nil_keys.clone())),
+        StepKind::Window(window) => Box::new(WindowRows::new(window.clone())),
         StepKind::Closure(closure) => Box::new(ClosureJoin::new(step.id, closure.clone())),
         StepKind::Fixpoint(fix) => Box::new(FixpointJoin::new(fix.clone())),
     }

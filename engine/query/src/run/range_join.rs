@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
 
+use annals_db::internal::ranges_ahead;
 use annals_db::{Attribute, Column, Db, Index, Range, Value};
 use annals_edn::{Code, Error};
 
@@ -141,7 +142,12 @@ impl RangeJoin {
     ) -> Result<Matches, Error> {
         self.update_copy(budget, reader, ranges)?;
         let (mut matches, copy) = (Matches::default(), self.copy.as_ref());
-        for (range, row) in ranges.iter().zip(0..) {
+        let scanned = |(row, range): (usize, &Option<ValueRange>)| {
+            let range = range.as_ref().filter(|range| !copy.is_some_and(|copy| copy.range.covers(range)))?;
+            Some((row, Range::attr_values(reader.attribute.id, range.0.clone(), range.1.clone())))
+        };
+        let mut ahead = ranges_ahead(reader.db);
+        for (range, row) in ranges.iter().zip(0_u32..) {
             if matches.rows.len() >= MOST_MATCHES {
                 break;
             }
@@ -152,6 +158,7 @@ impl RangeJoin {
                 continue;
             }
             matches.gather_copied(budget, copy)?;
+            ahead.advance(row as usize, || ranges.iter().enumerate().skip(row as usize).filter_map(scanned));
             let mut cursor = reader.scan(range)?;
             self.spent += OPEN_ROWS;
             while let Some(fields) = cursor.next()? {
@@ -205,6 +212,7 @@ impl<'a> RangeReader<'a> {
             bounds: (Bound::Unbounded, Bound::Unbounded),
             identity: false,
             start: None,
+            is_complete: true,
             part: None,
             window: None,
         };

@@ -5,6 +5,7 @@ use annals_edn::Error;
 
 use crate::batches::frame::{DataFrame, FrameColumn, selected};
 use crate::batches::key_table::{self, IntegerColumn};
+use crate::batches::nils::may_have_nil;
 use crate::batches::radix_sort;
 use crate::batches::sort::{self, SortKey};
 use crate::functions::kernels::TypedOperand;
@@ -96,21 +97,22 @@ impl FirstRows {
     /// The rows of `frame` that may precede or tie with the last row kept; `None` if that is not quick to decide.
     fn up_to_last(&self, frame: &DataFrame) -> Option<Vec<u32>> {
         // Predicates order tuples differently if a slot has doubles.
-        let last = self.last.as_ref().filter(|last| !matches!(last, Datum::Value(Value::Tuple(_))))?;
+        let last =
+            self.last.as_ref().filter(|last| !matches!(last, Datum::Value(Value::Tuple(_)) | Datum::Nil))?;
         let beyond = if self.page.descending { Comparison::Less } else { Comparison::Greater };
-        let sides = [TypedOperand::of_column(frame.col(self.page.key))?, TypedOperand::Const(last)];
+        let keys = Some(frame.col(self.page.key)).filter(|col| !may_have_nil(col))?;
+        let sides = [TypedOperand::of_column(keys)?, TypedOperand::Const(last)];
         let after = Function::Compare(beyond).test_kernel(&sides, frame.rows)?;
         Some(selected(after.into_iter().map(|after| !after)))
     }
 
     /// Sorts the rows, and drops those after the page's maximum and its ties.
     fn prune(&mut self, budget: &Budget<'_>) -> Result<(), Error> {
-        let (keys, most, before) =
-            (sort_keys(self.page.key, self.page.descending), self.page.most, self.held.rows);
+        let (keys, most, before) = (sort_keys(self.page.key, self.page), self.page.most, self.held.rows);
         if let Some(rows) = sort::candidates(&self.held.cols, before, &keys, most) {
             self.held = self.held.gather_all(&rows);
         }
-        let mut order = by_key(budget, &self.held, self.page.key, self.page.descending)?;
+        let mut order = by_key(budget, &self.held, self.page)?;
         if let Some(&last) = order.get(most - 1) {
             let ties = |row: &&u32| sort::compare_rows(&self.held.cols, &keys, last, **row).is_eq();
             order.truncate(most + order[most..].iter().take_while(ties).count());
@@ -160,12 +162,12 @@ impl BatchOperator for FirstRows {
     }
 }
 
-fn sort_keys(key: VarId, descending: bool) -> [SortKey; 1] {
-    [SortKey { column: key.0 as usize, descending, compared: true }]
+fn sort_keys(key: VarId, page: Page) -> [SortKey; 1] {
+    [SortKey { nil_is_greatest: page.nil_is_greatest, ..SortKey::compared(key.0 as usize, page.descending) }]
 }
 
-/// The rows of `frame` in the sort order of `key`.
-fn by_key(budget: &Budget<'_>, frame: &DataFrame, key: VarId, descending: bool) -> Result<Vec<u32>, Error> {
-    let column = std::slice::from_ref(frame.bound(key)?);
-    sort::sorted(column, frame.rows, &sort_keys(VarId(0), descending), false, &budget.pace())
+/// The rows of `frame` in the sort order of `page`.
+fn by_key(budget: &Budget<'_>, frame: &DataFrame, page: Page) -> Result<Vec<u32>, Error> {
+    let column = std::slice::from_ref(frame.bound(page.key)?);
+    sort::sorted(column, frame.rows, &sort_keys(VarId(0), page), false, &budget.pace())
 }

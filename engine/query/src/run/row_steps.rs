@@ -8,9 +8,10 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
-use crate::batches::frame::{DataFrame, FrameColumn, is_identity};
+use crate::batches::frame::{DataFrame, FrameColumn, is_identity, materialize};
 use crate::batches::identity::{identical_rows, scales, shared_tuples};
 use crate::batches::key_table::KeyTable;
+use crate::batches::nils;
 use crate::batches::selection::filtered;
 use crate::functions::kernels::TypedOperand;
 use crate::functions::{Evaluated, Function, Operand, get_else_column};
@@ -116,6 +117,15 @@ impl BatchOperator for FilterRows {
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
         let call = &*self.call;
+        if let (Function::IS_PRESENT, Some(var)) = (call.function, call.vars().next())
+            && let Some(rows) = nils::present_rows(frame.col(var))
+        {
+            // Without nil, the column has a type again, which later steps need to be fast.
+            let mut frame = frame.select(&rows, keep);
+            let col = std::mem::take(&mut frame.cols[var.0 as usize]);
+            frame.set(var, nils::typed(col));
+            return Ok(frame);
+        }
         if let Some(truths) =
             typed(call, &frame).and_then(|args| call.function.test_kernel(&args, frame.rows))
         {
@@ -206,7 +216,7 @@ impl<'c> CallableRows<'c> {
                     (Some(Some(data)), _) => Operand::Column(data),
                     (_, FrameColumn::Data(data)) => Operand::Column(data),
                     (_, FrameColumn::Const(datum)) => Operand::Const(datum),
-                    (_, FrameColumn::Absent | FrameColumn::Decimals(_)) => {
+                    (_, FrameColumn::Absent | FrameColumn::Decimals(_) | FrameColumn::Optional(_)) => {
                         return Err(defect("a call has an unbound argument"));
                     }
                 },
@@ -233,7 +243,9 @@ fn narrow(frame: &DataFrame, arg: &CallArg, good: Option<&[u32]>) -> Option<Datu
     let CallArg::Var(var) = arg else { return None };
     match (frame.col(*var), good) {
         (col, Some(good)) if col.is_data() => Some(col.gather(good).into_data(good.len())),
-        (FrameColumn::Decimals(decimals), _) => Some(decimals.to_column().into()),
+        (col @ (FrameColumn::Decimals(_) | FrameColumn::Optional(_)), _) => {
+            Some(materialize(col, frame.rows))
+        }
         _ => None,
     }
 }
@@ -275,6 +287,7 @@ impl BatchOperator for BindResults {
                 self.call_each(run, frame, keep)
             });
         }
+        subquery::check_computed(call, &frame)?;
         if let Some(joined) = self.subquery.apply(run, &self.step, &mut frame, keep)? {
             return run.budget.check_bytes(joined.bytes()).map(|()| joined);
         }
@@ -355,7 +368,7 @@ fn vectorized(run: Execution<'_, '_>, call: &Call, frame: &DataFrame) -> Result<
 }
 
 /// Adds `columns` to the `rows` of `frame`. If a variable is already bound, keeps only the rows with the same value.
-fn unify(
+pub(crate) fn unify(
     run: Execution<'_, '_>,
     frame: DataFrame,
     rows: &[u32],

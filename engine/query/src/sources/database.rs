@@ -14,7 +14,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::internal::Transactions;
+use annals_db::internal::{Transactions, overlapped, to_the_end};
 use annals_db::range::{BATCH_ROWS, Batch, Key};
 use annals_db::{
     AttrId, Attribute, Column, Columns, CompactSort, Db, Direction, EntityId, Index, PackedColumn,
@@ -374,7 +374,7 @@ impl Database<'_> {
         let mut probe = PackedProbe { input: Vec::new(), e: Vec::new(), v, t: Vec::new() };
         let columns = if with_t { Columns::E.with(Columns::T) } else { Columns::E };
         let mut batch = Batch::new(a.value_type);
-        let mut scan = self.0.scan(range, columns);
+        let mut scan = to_the_end(self.0.scan(range, columns));
         let mut at = 0;
         while scan.next(&mut batch)? {
             for (row, e) in batch.e.iter().enumerate() {
@@ -439,24 +439,29 @@ impl Database<'_> {
     }
 
     fn one_by_one(&self, request: &ScanRequest, by: usize, keys: &DatumColumn) -> Result<FoundRows, Error> {
-        let mut found = FoundRows::default();
         let mut request = request.clone();
         request.identity = by == V;
-        for i in 0..keys.len() {
-            let key = keys.get(i);
+        let scan = |i: &usize| {
+            let (key, mut all) = (keys.get(*i), Fields::default());
             let is_id = key.value().is_some_and(|value| value.as_ref().as_integer().is_some());
             // Client ids count as facts of a transaction only if the query names their attribute.
             let unnamed =
                 by == A && self.attribute(&key).is_some_and(|attribute| attribute.id == attr::TX_ID);
             if (by != V && !is_id) || unnamed {
-                continue;
+                return Ok(all);
             }
             request.fixed[by] = Some(key);
             let mut cursor = self.scan(&request)?;
             while let Some(fields) = cursor.next()? {
-                found.input.extend(std::iter::repeat_n(i as u32, fields.rows));
-                found.fields.append(fields);
+                all.append(fields);
             }
+            Ok(all)
+        };
+        let mut found = FoundRows::default();
+        for (fields, i) in overlapped(0..keys.len(), scan).zip(0..) {
+            let fields = fields?;
+            found.input.extend(std::iter::repeat_n(i, fields.rows));
+            found.fields.append(fields);
         }
         Ok(found)
     }

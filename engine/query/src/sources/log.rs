@@ -4,6 +4,7 @@
 //! as a database pattern. The transaction table has one row per transaction, with its entity and its instant. Queries
 //! access them through `tx-data` and `tx-ids`. Live queries will read events as the difference between two bases.
 
+use annals_db::internal::LogAhead;
 use annals_db::{Column, Db, EntityId, T, ValueType};
 use annals_edn::{Code, Error};
 
@@ -43,13 +44,14 @@ struct LogCursor<'a> {
     end: T,
     request: ScanRequest,
     table: bool,
+    ahead: LogAhead,
 }
 
 impl<'a> Source<'a> for Events<'a> {
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
         check_width(request, 5)?;
-        let (db, next, end) = (self.db, self.start, self.end);
-        Ok(Box::new(LogCursor { db, next, end, request: request.clone(), table: false }))
+        let (db, next, end, ahead) = (self.db, self.start, self.end, LogAhead::new(request.is_complete));
+        Ok(Box::new(LogCursor { db, next, end, request: request.clone(), table: false, ahead }))
     }
 
     fn lookup(&self, _: &ScanRequest, _: usize, _: &DatumColumn) -> Result<Option<FoundRows>, Error> {
@@ -60,8 +62,8 @@ impl<'a> Source<'a> for Events<'a> {
 impl<'a> Source<'a> for Transactions<'a> {
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
         check_width(request, 2)?;
-        let (db, next, end) = (self.db, self.start, self.end);
-        Ok(Box::new(LogCursor { db, next, end, request: request.clone(), table: true }))
+        let (db, next, end, ahead) = (self.db, self.start, self.end, LogAhead::new(request.is_complete));
+        Ok(Box::new(LogCursor { db, next, end, request: request.clone(), table: true, ahead }))
     }
 
     fn lookup(&self, _: &ScanRequest, _: usize, _: &DatumColumn) -> Result<Option<FoundRows>, Error> {
@@ -116,6 +118,7 @@ impl Cursor for LogCursor<'_> {
         if self.next >= self.end {
             return Ok(None);
         }
+        self.ahead.advance(self.db, self.next, self.end);
         let bodies = self.db.log(self.next, self.end, CHUNK)?;
         let Some(last) = bodies.last() else { return Ok(None) };
         self.next = T(last.t.0 + 1);

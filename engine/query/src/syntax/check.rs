@@ -1,7 +1,8 @@
 //! Validates a query before execution: bindings, arity, safety, rules and inputs.
 //!
 //! Reading order: [`arguments`] (inputs and their arguments), [`calls`] (rules and rule calls), [`components`]
-//! (recursion and stratification), [`safety`] (required bindings), [`canonical`] (result order) and [`given`] (inputs
+//! (recursion and stratification), [`scopes`] (the variables of `optional`, `given` and windows), [`safety`] (required
+//! bindings), [`nullable`] (what a nil does), [`canonical`] (result order) and [`given`] (inputs
 //! that identify entities).
 
 mod arguments;
@@ -9,7 +10,9 @@ mod calls;
 mod canonical;
 mod components;
 mod given;
+pub(crate) mod nullable;
 mod safety;
+mod scopes;
 #[cfg(test)]
 mod tests;
 
@@ -98,7 +101,9 @@ pub(crate) fn check_for_views(
     calls::resolve(&mut query, &names)?;
     components::find(&mut query)?;
     arguments::check_sources(&query, &databases)?;
+    scopes::resolve(&mut query)?;
     safety::check(&query, &databases, recent)?;
+    nullable::add_tests(&mut query);
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);
     let identifiers = given::constants(&query, &databases, inputs);

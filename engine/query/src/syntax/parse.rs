@@ -4,17 +4,19 @@
 //! one section each.
 
 mod clauses;
+mod constructs;
 mod find;
 mod inputs;
 pub(crate) mod names;
-mod order;
+pub(crate) mod order;
 pub(crate) mod rules;
 mod sections;
 pub(crate) mod sql;
 
 use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 pub(crate) use clauses::free;
-pub(crate) use find::STORED as STORED_AGGREGATE;
+pub(crate) use constructs::mentions_construct;
+pub(crate) use find::{STORED as STORED_AGGREGATE, fraction};
 
 use crate::functions::Aggregate;
 use crate::syntax::ast::{Find, FindShape, Query};
@@ -41,7 +43,7 @@ pub fn parse(form: &Edn) -> Result<Query, Error> {
     let find = find::parse(&sections, &mut names, &inputs)?;
     let with = find::with(&sections, &mut names)?;
     let return_map = find::return_map(&sections, &find)?;
-    let order_by = order::order_by(&sections, &find, &with, &names)?;
+    let order_by = order::order_by(&sections, &find, &with, &mut names)?;
     let limit = order::limit(&sections)?;
     let offset = order::offset(&sections)?;
     Ok(Query {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use annals_edn::{Edn, Keyword, Span};
 
+use crate::batches::sort::SortKey;
+
 /// A pull pattern, which selects the attributes to return for an entity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pattern {
@@ -78,7 +80,15 @@ pub const DEFAULT_LIMIT: i64 = 1000;
 /// The span of the key of a [`Spec`] whose limit is explicit. Programs construct that type, so it cannot gain a field.
 const EXPLICIT_LIMIT: Span = Span { start: u32::MAX, end: u32::MAX };
 
+/// The attribute of a [`Spec`] that holds the `:order-by` of the next one as its key. No keyword has this name.
+const ORDER: &str = "order by";
+
 impl Spec {
+    /// The attributes and the sort keys, if this is the order of the next spec. A column is an index into the attributes.
+    pub(crate) fn as_order(&self) -> Option<(Vec<Keyword>, Vec<SortKey>)> {
+        (self.attr.as_str() == ORDER).then(|| parse::order(&self.key).ok())?
+    }
+
     /// Whether its limit is the default, and not an explicit one of the same size.
     pub(crate) fn has_default_limit(&self) -> bool {
         self.limit == Some(DEFAULT_LIMIT) && self.key.span != EXPLICIT_LIMIT

@@ -25,6 +25,15 @@ pub enum Argument {
 }
 
 impl Argument {
+    /// Whether it is nil, which an optional input accepts.
+    pub(crate) fn is_nil(&self) -> bool {
+        match self {
+            Argument::Data(datum) => matches!(datum, Datum::Nil),
+            Argument::Form(form) => form.is_nil(),
+            _ => false,
+        }
+    }
+
     /// A copy of the argument whose database counts its reads in `reads`.
     pub(crate) fn counting(&self, reads: &Arc<Reads>) -> Result<Argument, Error> {
         Ok(match self {

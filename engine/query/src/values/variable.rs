@@ -34,6 +34,11 @@ impl VarSet {
         VarSet(self.0.without(&other.0))
     }
 
+    /// The members that are also in `other`.
+    pub(crate) fn within(&self, other: &VarSet) -> VarSet {
+        self.without(&self.without(other))
+    }
+
     /// True if the sets intersect.
     #[inline]
     pub(crate) fn meets(&self, other: &VarSet) -> bool {

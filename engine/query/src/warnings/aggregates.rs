@@ -65,7 +65,7 @@ pub(super) fn check(analyzed: &AnalyzedQuery<'_>) -> Option<Error> {
             Aggregate::Sum if has_one_row_per_group(query) && is_ground(query, *var) => {
                 dependencies.any_entity()
             }
-            _ if is_summed(element) => {
+            _ if is_summed(query, element) => {
                 dependencies.hidden_carrier(*var).or_else(|| dependencies.carrier(*var, 0))
             }
             _ => None,
@@ -91,9 +91,10 @@ pub(super) fn check(analyzed: &AnalyzedQuery<'_>) -> Option<Error> {
 }
 
 /// Whether an element is a sum, or is derived from one.
-fn is_summed(element: &FindElem) -> bool {
+fn is_summed(query: &Query, element: &FindElem) -> bool {
     use Aggregate::{Avg, Median, Stddev, Sum, Variance};
     matches!(element, FindElem::Aggregate { aggregate: Sum | Avg | Median | Variance | Stddev, .. })
+        || query.percentile(element).is_some()
 }
 
 fn is_aggregate(element: &FindElem) -> bool {
@@ -133,8 +134,14 @@ impl<'q, 'a> Dependencies<'q, 'a> {
 
     fn of(analyzed: &'q AnalyzedQuery<'a>) -> Dependencies<'q, 'a> {
         // Naming a summed value in `:with` has no effect.
-        let summed: VarSet =
-            analyzed.query.find.elements.iter().filter(|it| is_summed(it)).map(FindElem::var).collect();
+        let summed: VarSet = analyzed
+            .query
+            .find
+            .elements
+            .iter()
+            .filter(|it| is_summed(analyzed.query, it))
+            .map(FindElem::var)
+            .collect();
         let named = analyzed.query.with.iter().copied().filter(|var| !summed.has(*var));
         let mut all = Dependencies::new(analyzed, named.collect());
         for input in &analyzed.query.inputs {

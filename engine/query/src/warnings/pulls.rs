@@ -9,9 +9,10 @@ use annals_edn::{Edn, Error, Keyword, Node, Span, read_one};
 
 use super::spelling::is_typo;
 use super::{MAX_WARNINGS, add};
+use crate::syntax::parse::order::is_sort_option;
 use crate::syntax::pull_pattern::DEFAULT_LIMIT;
 
-const OPTIONS: [&str; 4] = ["as", "limit", "default", "xform"];
+const OPTIONS: [&str; 5] = ["as", "limit", "default", "xform", "order-by"];
 /// The detail of `PULL_TRUNCATED` with the attribute, as a pattern names it.
 const ATTRIBUTE: &str = "attribute";
 /// The detail of `PULL_TRUNCATED` with the id of the attribute, unless it is followed in reverse.
@@ -71,6 +72,13 @@ impl PatternChecker<'_> {
             Some([attribute, options @ ..]) => {
                 self.spec(attribute);
                 options.iter().step_by(2).for_each(|option| self.option(option));
+                for [_, keys] in
+                    options.as_chunks().0.iter().filter(|[name, _]| word(name) == Some("order-by"))
+                {
+                    let keys = keys.as_seq().unwrap_or(std::slice::from_ref(keys)).iter();
+                    keys.filter(|key| !word(key).is_some_and(is_sort_option))
+                        .for_each(|key| self.attribute(key));
+                }
             }
             Some([]) => {}
         }
@@ -80,7 +88,9 @@ impl PatternChecker<'_> {
         let Some(name) = word(form).filter(|name| !OPTIONS.contains(name)) else { return };
         let hint = match nearest(name, OPTIONS.into_iter()) {
             Some(near) => format!("did you mean :{near}?"),
-            None => "the options are :as, :limit, :default and :xform; to sort or filter, use a query".into(),
+            None => {
+                "the options are :as, :limit, :order-by, :default and :xform; to filter, use a query".into()
+            }
         };
         self.ignored(format!("the pull option :{name} does not exist, so it is ignored"), &hint, form.span);
     }

@@ -1,8 +1,10 @@
 //! A governor changes how much memory a query uses, and never its result.
 
+use std::collections::HashSet;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::thread::{self, ThreadId};
 
 use annals_edn::{Code, Error};
 use annals_query::{Argument, Datum, Governor, Prepared, QueryCtx, Resources, Timer};
@@ -77,6 +79,54 @@ fn refusing_memory_at_random_never_changes_a_result() {
     assert!(refused > 100 && disk.0.load(Relaxed) > QUERIES.len(), "{refused} refusals");
 }
 
+/// Allows helpers a number of times, and records the threads that ask.
+struct Wary {
+    allowed: AtomicUsize,
+    threads: Mutex<HashSet<ThreadId>>,
+}
+
+impl Governor for Wary {
+    fn pace(&self, _: u64) {}
+
+    fn try_reserve(&self, _: usize) -> bool {
+        true
+    }
+
+    fn reserve(&self, _: usize) {}
+
+    fn allows_helpers(&self) -> bool {
+        self.threads.lock().expect("no holder panics").insert(thread::current().id());
+        self.allowed.fetch_update(Relaxed, Relaxed, |times| times.checked_sub(1)).is_ok()
+    }
+}
+
+/// Builds 16,000 strings of 8,000 bytes with 64 cores, and returns the number of threads that took part.
+fn threads_for_long_strings(limit_bytes: usize, allowed: usize) -> usize {
+    let query = "[:find (sum ?length) :with ?k :in $ [?k ...] ?text
+                  :where [(str ?k ?text) ?letter] [(count ?letter) ?length]]";
+    let numbers: Vec<String> = (10_000..26_000).map(|k| k.to_string()).collect();
+    let args = arguments(&people(1), &format!("[{}] \"{}\"", numbers.join(" "), "x".repeat(7995)));
+    let prepared = prepared(query, &args).using(Resources::new(64).with_part_rows(100).into());
+    let governor = Wary { allowed: allowed.into(), threads: Mutex::default() };
+    let timer = Some(Timer::since(&|| 0, 0).governed_by(&governor));
+    let found = prepared.run(&args, QueryCtx { timer, ..memory_budget(limit_bytes) }).and_then(all);
+    assert_eq!(found.expect("it fits"), [[Datum::long(16_000 * 8000)]]);
+    governor.threads.into_inner().expect("no holder panics").len()
+}
+
+#[test]
+fn a_query_with_large_batches_does_not_use_all_cores() {
+    assert!((1..=2).contains(&threads_for_long_strings(64 << 20, usize::MAX)));
+}
+
+#[test]
+fn a_query_that_loses_its_helpers_still_finishes() {
+    // One thread processes the whole input as one batch.
+    for allowed in [1, 10] {
+        assert!(threads_for_long_strings(512 << 20, allowed) > 0);
+    }
+}
+
 /// Binds `?long` to a string of 2,000 bytes.
 const LONG: &str = "[(repeat 200 \"ten bytes \") ?parts] [(clojure.string/join ?parts) ?long]";
 
@@ -102,6 +152,21 @@ fn large_values_count_toward_the_memory_limit() {
         let args = arguments(&db, rules);
         let ended = prepared(&query, &args).run(&args, memory_budget(1 << 20)).and_then(all);
         assert_eq!(ended.map_err(|error| error.code()), Err(Code::MemoryBudgetExceeded), "{query}");
+    }
+}
+
+#[test]
+fn groups_that_are_larger_than_their_rows_spill() {
+    let args = arguments(&people(1), "");
+    let many = "(sum ?v) (avg ?v) (median ?v) (variance ?v) (stddev ?v) (min 2 ?v) (max 2 ?v) (distinct ?v)";
+    for (aggregates, spills) in [("(count ?v)", false), (many, true)] {
+        let query = format!(
+            "[:find ?g {aggregates} :where [(range 5000) [?k ...]] [(quot ?k 1) ?g] [(mod ?k 7) ?v]]"
+        );
+        let disk = Disk::default();
+        let prepared = prepared(&query, &args).using(Resources::new(1).with_spill(disk.clone()).into());
+        let found = prepared.run(&args, memory_budget(512 << 10)).and_then(all).expect("it runs");
+        assert_eq!((found.len(), disk.0.load(Relaxed) > 0), (5000, spills), "{aggregates}");
     }
 }
 

@@ -12,7 +12,7 @@ use annals_query::{Datalog, Datum, QueryCtx};
 use annals_seeds::seeds;
 
 use crate::random::Random;
-use crate::support::{all, answer, arguments, context, counted, index, prepared, rest};
+use crate::support::{all, answer, arguments, context, counted, index, index_remotely, prepared, rest};
 
 const SCHEMA: &str = "[
  {:db/ident :row/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -102,7 +102,9 @@ fn history(random: &mut Random) -> Db {
     let mut db = empty(random.chance(85));
     for _ in 0..60 {
         db = commit(&db, &transaction(random));
-        db = if random.chance(4) { index(&db) } else { db };
+        if random.chance(4) {
+            db = if db.basis().0.is_multiple_of(2) { index(&db) } else { index_remotely(&db) };
+        }
     }
     let speculative = if random.chance(30) { 3 } else { 0 };
     (0..speculative).fold(db, |db, _| commit(&db.fork(), &transaction(random)))

@@ -10,7 +10,7 @@ use annals_seeds::{scaled, seeds};
 
 use crate::policies::{actor, commit, datoms, try_commit};
 use crate::random::Random;
-use crate::support::index;
+use crate::support::{index, index_remotely};
 
 const SCHEMA: &str = r#"[
  {:db/ident :x/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -129,7 +129,7 @@ fn a_consumer_holds_exactly_what_it_can_read() {
         let (mut readable, mut is_connected) = (consumer.copy.clone(), true);
         for step in 0..60 {
             db = try_commit(&db, &format!("[{}]", change(random, step))).unwrap_or(db);
-            db = if random.chance(8) { index(&db) } else { db };
+            db = if random.chance(8) { index_remotely(&db) } else { db };
             is_connected &= !random.chance(10);
             if !is_connected && random.chance(30) {
                 consumer.reconnect(&db);

@@ -14,7 +14,7 @@ use annals_seeds::{scaled, seeds};
 
 use crate::policies::{actor, commit, datoms, outcome, try_commit};
 use crate::random::Random;
-use crate::support::index;
+use crate::support::{index, index_remotely};
 
 const ENTITIES: usize = 90;
 const TAGS: [&str; 3] = ["a", "b", "c"];
@@ -230,7 +230,9 @@ fn database(random: &mut Random) -> Db {
     let indexed_at = random.below(8);
     for round in 0..5 {
         db = change(random, &db, 130);
-        db = if round == indexed_at { index(&db) } else { db };
+        if round == indexed_at {
+            db = if round % 2 == 0 { index(&db) } else { index_remotely(&db) };
+        }
     }
     db
 }

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use annals_db::segment::port::MemoryPort;
 use annals_db::{Context, Db, Functions, Incarnation, Limits, NoFunctions, Options, transact};
 use annals_edn::{Edn, Error, Forms, read_one};
 use annals_query::{Argument, Counters, Datum, Prepared, QueryCtx, QueryLimits, Rows};
 
-use crate::segments::write_index;
+use crate::segments::{SEGMENTS, open_remote, write_index, write_small_leaves};
 
 /// What people have.
 pub(crate) const SCHEMA: &str = "[
@@ -38,9 +37,12 @@ pub(crate) fn apply(db: &Db, text: &str) -> Db {
 
 /// The same database with its novelty written to segments.
 pub(crate) fn index(db: &Db) -> Db {
-    // An index shares segments with the previous one.
-    thread_local!(static SEGMENTS: Arc<MemoryPort> = Arc::default());
     db.adopt(write_index(db, SEGMENTS.with(Arc::clone))).expect("it is its own")
+}
+
+/// As [`index`], but most reads miss the cache.
+pub(crate) fn index_remotely(db: &Db) -> Db {
+    db.adopt(open_remote(write_small_leaves(db, 1024)).0).expect("it is its own")
 }
 
 /// `count` people with names, ages, sizes, friends and bosses that follow from their number.

@@ -331,7 +331,7 @@ fn a_part_of_a_pull_that_selects_nothing_gets_a_warning() {
     assert_warned(
         WarningCode::IgnoredPullSyntax,
         &[
-            (&pull("[{[:line/_order «:order-by :line/number :limit 1] [*]}]"), &[], "use a query"),
+            (&pull("[{[:line/_order «:where :line/number :limit 1] [*]}]"), &[], "use a query"),
             (&pull("[[:order/tags «:limt 5]]"), &[], "mean :limit?"),
             (&pull("«{:order/customer [*]}"), &[], "in a vector"),
         ],

@@ -5,6 +5,7 @@
 
 mod client;
 mod shared;
+mod uplink;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -15,7 +16,7 @@ use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::Error::{AlreadyExists, NotFound, Precondition};
 use object_store::path::Path;
 use object_store::{Attribute, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
@@ -23,13 +24,21 @@ use tokio::time::timeout;
 use url::Url;
 
 use crate::Result;
-use crate::backend::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts};
+use crate::backend::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts, download};
 use crate::backend::{self, Backend, FORMAT, Found};
 use crate::location::Provider;
+use crate::parallel::for_each;
 use crate::traffic::{self, Request};
+use uplink::Uplink;
 
 /// Objects that are deleted under one deadline. Some services delete them one by one.
 const DELETE_BATCH: usize = 256;
+/// A listing gets 1,000 names per round trip. A store with this many segments lists its 256 directories concurrently.
+const SERIAL_LISTING: usize = 8_000;
+/// A request for the first byte costs no bandwidth, so a long list of them has up to this many in flight.
+const MAX_PROBES: usize = 128;
+/// A list gets more than the usual number of requests only as far as it would need more round trips than this.
+const PROBE_ROUND_TRIPS: usize = 8;
 
 type Objects = Arc<dyn ObjectStore>;
 
@@ -41,6 +50,7 @@ pub(crate) struct Bucket {
     own: bool,
     /// Whether the `format` file has been read or written.
     is_made: AtomicBool,
+    uplink: Arc<Uplink>,
 }
 
 impl Bucket {
@@ -54,7 +64,7 @@ impl Bucket {
     }
 
     fn of(objects: Objects, remote: Remote, own: bool) -> Result<Bucket> {
-        let bucket = Bucket { objects, remote, own, is_made: AtomicBool::new(false) };
+        let bucket = Bucket { objects, remote, own, is_made: AtomicBool::new(false), uplink: Arc::default() };
         bucket.is_there()?;
         Ok(bucket)
     }
@@ -129,12 +139,14 @@ impl Backend for Bucket {
 
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {
         let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
-        let probed =
-            self.remote.each(hashes, move |hash| is_readable(objects.clone(), path_of(&hash), timeouts));
-        probed
-            .into_iter()
-            .collect::<Response<_>>()
-            .map_err(|failure| self.remote.error("a segment", &failure))
+        let probe = move |hash: Hash| {
+            let objects = objects.clone();
+            Retry::new(Request::Get, timeouts)
+                .run(move || is_readable(objects.clone(), path_of(&hash), timeouts))
+        };
+        let concurrency = (hashes.len() / PROBE_ROUND_TRIPS).clamp(MAX_CONCURRENT, MAX_PROBES);
+        let probed = stream::iter(hashes.to_vec()).map(probe).buffered(concurrency).boxed();
+        self.remote.run(probed.try_collect()).map_err(|failure| self.remote.error("a segment", &failure))
     }
 
     fn set_aside(&self, hash: &Hash) -> Result<()> {
@@ -177,7 +189,15 @@ impl Backend for Bucket {
             let hash = backend::segment_hash(object.location.as_ref())?;
             Some(Found { hash, bytes: object.size, written: object.last_modified.into() })
         };
-        Ok(self.list("seg")?.into_iter().filter_map(segment).collect())
+        let first = self.list_first("seg", SERIAL_LISTING)?;
+        if first.len() < SERIAL_LISTING {
+            return Ok(first.into_iter().filter_map(segment).collect());
+        }
+        let list = |digits: &u8| {
+            Ok(self.list(&format!("seg/{digits:02x}"))?.into_iter().filter_map(segment).collect())
+        };
+        let listed: Vec<Result<Vec<Found>>> = for_each(&Vec::from_iter(0..=u8::MAX), MAX_CONCURRENT, list);
+        Ok(listed.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
     fn remove(&self, names: Vec<String>) -> Result<()> {
@@ -191,11 +211,9 @@ impl Backend for Bucket {
 }
 
 async fn get(objects: Objects, path: Path, timeouts: Timeouts) -> Response<Bytes> {
-    let body = timeouts.respond(objects.get(&path)).await?.bytes().await;
+    let body = download(timeouts.respond(objects.get(&path)).await?.into_stream()).await;
     // An interrupted body is resumed, which fails with any status if the object is gone by then. A retry finds out.
-    let bytes = body.map_err(|error| Failure::new(Cause::Unreachable, Failure::from(error).message))?;
-    traffic::transferred(Request::Get, bytes.len());
-    Ok(bytes)
+    body.map_err(|error| Failure::new(Cause::Unreachable, Failure::from(error).message))
 }
 
 /// Reads the first byte of an object. An archived object still appears in listings and responds to `HEAD`.
@@ -287,8 +305,12 @@ struct Uploads<'a> {
 impl Uploads<'_> {
     /// Waits for one upload.
     fn settle(&mut self) -> Result<()> {
-        self.in_flight -= 1;
         let done = self.receive.recv().expect("this holds a sender");
+        self.record(done)
+    }
+
+    fn record(&mut self, done: Response<()>) -> Result<()> {
+        self.in_flight -= 1;
         self.has_failed |= done.is_err();
         done.map_err(|failure| self.bucket.remote.error("a segment", &failure))
     }
@@ -300,12 +322,20 @@ impl SegmentSink for Uploads<'_> {
         if self.in_flight == MAX_CONCURRENT {
             self.settle()?;
         }
+        let share = self.bucket.uplink.admit(stored.len());
+        // During an outage, every wait for the uplink would last until another deadline.
+        while let Ok(done) = self.receive.try_recv() {
+            self.record(done)?;
+        }
         let (remote, objects) = (&self.bucket.remote, self.bucket.objects.clone());
         let stored = Bytes::copy_from_slice(stored);
         // A segment is named by its content, so overwriting it is harmless.
         let attempt = move || put(objects.clone(), path_of(&hash), stored.clone(), PutOptions::default());
         self.in_flight += 1;
-        remote.spawn(Retry::new(Request::Put, remote.timeouts).run(attempt), self.send.clone());
+        let timeouts =
+            Timeouts { deadline: remote.timeouts.deadline + share.extra_time(), ..remote.timeouts };
+        let upload = Retry::new(Request::Put, timeouts).run(attempt);
+        remote.spawn(async move { share.finish(upload.await) }, self.send.clone());
         Ok(())
     }
 

@@ -1,11 +1,14 @@
-//! Requests to buckets and web servers: the thread that runs them, their retries and their deadline.
+//! Requests to buckets and web servers: the threads that run them, their retries and their deadline.
 //!
-//! A request that fails for a transient reason is retried with exponential backoff until [`Timeouts::deadline`]. Any
-//! other failure is returned at once. Callers block, and may be threads of another runtime.
+//! A request that fails for a transient reason is retried with exponential backoff until [`Timeouts::deadline`], which
+//! does not interrupt a download that makes progress. Any other failure is returned at once.
+//! Callers block, and may be threads of another runtime.
 
 mod failure;
 
+use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -13,7 +16,7 @@ use annals_db::segment::Hash;
 use annals_db::segment::port::missing;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
@@ -28,8 +31,18 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The deadline once credentials have expired: enough for a renewal that is in progress, and no long wait otherwise.
 const RENEWAL_DEADLINE: Duration = Duration::from_secs(2);
+/// There is one thread to decrypt and hash downloads for this many cores.
+const CORES_PER_THREAD: usize = 4;
 /// How long an idle helper thread is kept.
 const IDLE_THREAD: Duration = Duration::from_secs(600);
+
+/// No file of a store is this large, so a longer download gets no more time.
+const MAX_DOWNLOAD_BYTES: usize = 256 << 20;
+
+tokio::task_local! {
+    /// When the current attempt at a request last received a part of its body.
+    static PROGRESSED: Cell<Option<Instant>>;
+}
 
 /// The result of a request.
 pub(crate) type Response<T> = Result<T, Failure>;
@@ -81,7 +94,10 @@ impl Timeouts {
 impl Remote {
     pub(crate) fn new(name: String, timeouts: Timeouts) -> Result<Remote> {
         let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
+            .worker_threads(
+                std::thread::available_parallelism()
+                    .map_or(1, |cores| cores.get().div_ceil(CORES_PER_THREAD)),
+            )
             .thread_name("annals-bucket")
             .thread_keep_alive(IDLE_THREAD)
             .enable_all()
@@ -208,6 +224,21 @@ impl Drop for Remote {
     }
 }
 
+/// Reads a response body. Each part restarts the deadline, so a slow link finishes it.
+pub(crate) async fn download<E>(parts: impl Stream<Item = Result<Bytes, E>>) -> Result<Bytes, E> {
+    let (mut parts, mut body) = (pin!(parts), Vec::new());
+    while let Some(part) = parts.next().await {
+        let part = part?;
+        traffic::transferred(Request::Get, part.len());
+        body.extend_from_slice(&part);
+        if body.len() < MAX_DOWNLOAD_BYTES {
+            // Outside of a retried request, there is no deadline.
+            let _ = PROGRESSED.try_with(|progressed| progressed.set(Some(Instant::now())));
+        }
+    }
+    Ok(body.into())
+}
+
 /// Installs the process-wide TLS provider that building an HTTP client requires.
 #[cfg(feature = "cloud")]
 pub(crate) fn install_crypto_provider() {
@@ -227,16 +258,27 @@ impl Retry {
     {
         loop {
             let waiting = Wait::Bucket.begin();
-            let response = timeout(self.remaining(), attempt()).await;
+            let response = PROGRESSED.scope(Cell::new(None), self.until_deadline(attempt())).await;
             drop(waiting);
             match response {
-                Ok(Ok(value)) => {
+                Some(Ok(value)) => {
                     traffic::requested(self.request, true);
                     return Ok(value);
                 }
-                Ok(Err(failure)) => self.back_off(Some(failure)).await?,
-                Err(_) => self.back_off(None).await?,
+                Some(Err(failure)) => self.back_off(Some(failure)).await?,
+                None => self.back_off(None).await?,
             }
+        }
+    }
+
+    /// Runs one attempt. Its progress extends only this attempt, so attempts that keep breaking off do not go on forever.
+    async fn until_deadline<T>(&self, attempt: impl Future<Output = T>) -> Option<T> {
+        let (mut attempt, mut left) = (pin!(attempt), self.remaining());
+        loop {
+            if let Ok(response) = timeout(left, &mut attempt).await {
+                return Some(response);
+            }
+            left = self.deadline.checked_sub(PROGRESSED.with(Cell::take)?.elapsed())?;
         }
     }
 

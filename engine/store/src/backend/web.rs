@@ -7,16 +7,17 @@ use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
+use futures_util::stream::try_unfold;
 use reqwest::Client;
 use reqwest::header::{CACHE_CONTROL, PRAGMA};
 use url::Url;
 
 use crate::Result;
-use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, install_crypto_provider};
+use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, download, install_crypto_provider};
 use crate::backend::{self, Backend, Found};
 use crate::inventory::{LISTING, listed};
 use crate::location::read_only;
-use crate::traffic::{self, Request};
+use crate::traffic::Request;
 
 /// The files below one URL.
 pub(crate) struct Web {
@@ -72,9 +73,11 @@ impl Server {
         if backend::segment_hash(&name).is_none() {
             request = request.header(CACHE_CONTROL, "no-cache").header(PRAGMA, "no-cache");
         }
-        let bytes = self.timeouts.respond(request.send()).await?.error_for_status()?.bytes().await?;
-        traffic::transferred(Request::Get, bytes.len());
-        Ok(bytes)
+        let response = self.timeouts.respond(request.send()).await?.error_for_status()?;
+        let next = |mut response: reqwest::Response| async move {
+            reqwest::Result::Ok(response.chunk().await?.map(|part| (part, response)))
+        };
+        Ok(download(try_unfold(response, next)).await?)
     }
 }
 

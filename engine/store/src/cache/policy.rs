@@ -1,21 +1,23 @@
 //! Decides which entries stay in a cache that is bounded in bytes.
 //!
-//! Every new entry is admitted, because a reader is using it. Entries are *protected* or *on probation*, and each class
-//! is evicted in least-recently-used order. The last use of an evicted entry is remembered for a while.
+//! Every new entry is admitted, because a reader is using it. Entries are *protected*, *on probation* or *passing*, and
+//! each class is evicted in least-recently-used order. The last use of an evicted entry is remembered for a while.
 //!
 //! - An entry that is new to a full cache is on probation until it has been used repeatedly. Such entries displace at
-//!   most half of the cache, so one large scan cannot empty it.
+//!   most half of the cache.
+//! - If it is part of a long read, it only passes through a small part of the cache, so a scan leaves the rest alone.
 //! - An entry that returns is protected if its previous use is later than that of the oldest protected entry, so a
 //!   new working set replaces an old one.
-//! - Otherwise, the working set is larger than the cache. The entry only passes through a small part of the cache, and
-//!   a repeated scan keeps finding the rest.
+//! - Otherwise, the working set is larger than the cache. The entry is passing too, and a repeated scan keeps finding
+//!   the rest.
+//! - An entry that has been replaced is *retired*, and evicted before all others.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-/// Protected entries leave one part in this many of the capacity to those on probation.
-const RESERVED_PARTS: u64 = 16;
-/// The number of hits after which an entry is protected. The first may only follow a prefetch.
+/// Protected entries leave one part in this many of the capacity to the others.
+pub(crate) const RESERVED_PARTS: u64 = 16;
+/// The number of hits after which an entry is protected.
 const HITS_TO_PROTECT: u8 = 2;
 /// The minimum number of evicted entries that are remembered.
 const MIN_REMEMBERED: usize = 1024;
@@ -24,12 +26,20 @@ const MIN_REMEMBERED: usize = 1024;
 pub(crate) struct Residents<K, V> {
     capacity: u64,
     entries: HashMap<K, Resident<V>>,
-    probation: Queue<K>,
-    protected: Queue<K>,
+    /// by class
+    queues: [Queue<K>; 4],
     /// the last use of evicted entries, in two generations, the newer first
     evicted: [HashMap<K, u64>; 2],
     /// counts uses
     clock: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    Retired,
+    Passing,
+    Probation,
+    Protected,
 }
 
 struct Resident<V> {
@@ -37,7 +47,7 @@ struct Resident<V> {
     weight: u64,
     last_use: u64,
     hits: u8,
-    is_protected: bool,
+    class: Class,
 }
 
 /// The entries of one class.
@@ -58,19 +68,18 @@ impl<K> Queue<K> {
 
 impl<K: Copy + Eq + Hash, V> Residents<K, V> {
     pub(crate) fn new(capacity: u64) -> Self {
-        Residents {
-            capacity,
-            entries: HashMap::new(),
-            probation: Queue::new(),
-            protected: Queue::new(),
-            evicted: Default::default(),
-            clock: 0,
-        }
+        let queues = std::array::from_fn(|_| Queue::new());
+        Residents { capacity, entries: HashMap::new(), queues, evicted: Default::default(), clock: 0 }
     }
 
     /// The total weight of the entries.
     pub(crate) fn weight(&self) -> u64 {
-        self.probation.weight + self.protected.weight
+        self.queues.iter().map(|queue| queue.weight).sum()
+    }
+
+    /// Changes the capacity. The next insertion evicts what no longer fits.
+    pub(crate) fn set_capacity(&mut self, capacity: u64) {
+        self.capacity = capacity;
     }
 
     /// The value of `key`, without counting a use.
@@ -81,70 +90,133 @@ impl<K: Copy + Eq + Hash, V> Residents<K, V> {
     /// The value of `key`, which becomes the most recently used.
     pub(crate) fn get(&mut self, key: &K) -> Option<&V> {
         let entry = self.entries.get_mut(key)?;
-        let queue = if entry.is_protected { &mut self.protected } else { &mut self.probation };
+        let queue = &mut self.queues[entry.class as usize];
         queue.by_last_use.remove(&entry.last_use);
         queue.weight -= entry.weight;
         self.clock += 1;
         (entry.last_use, entry.hits) = (self.clock, entry.hits.saturating_add(1));
-        entry.is_protected |= entry.hits >= HITS_TO_PROTECT;
-        let queue = if entry.is_protected { &mut self.protected } else { &mut self.probation };
+        if entry.hits >= HITS_TO_PROTECT && entry.class != Class::Retired {
+            entry.class = Class::Protected;
+        }
+        let queue = &mut self.queues[entry.class as usize];
         queue.by_last_use.insert(self.clock, *key);
         queue.weight += entry.weight;
         Some(&entry.value)
     }
 
-    /// Adds an entry unless `key` has one, and returns the evicted values.
-    pub(crate) fn insert(&mut self, key: K, value: V, weight: u64) -> Vec<V> {
+    /// Like [`Residents::get`], and protects the entry at once unless it is retired.
+    pub(crate) fn protect(&mut self, key: &K) -> Option<&V> {
+        self.entries.get_mut(key)?.hits = HITS_TO_PROTECT;
+        self.get(key)
+    }
+
+    /// Makes an entry the first to be evicted, even if it is used again.
+    pub(crate) fn retire(&mut self, key: &K) {
+        let Some(entry) = self.take(key) else { return };
+        self.put(*key, Resident { class: Class::Retired, ..entry });
+    }
+
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+        self.take(key).map(|entry| entry.value)
+    }
+
+    /// All values, in no particular order.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries.values().map(|entry| &entry.value)
+    }
+
+    /// The protected entries with their weights, the most recently used first.
+    pub(crate) fn protected(&self) -> impl Iterator<Item = (&K, &V, u64)> {
+        self.queues[Class::Protected as usize].by_last_use.values().rev().map(|key| {
+            let entry = &self.entries[key];
+            (key, &entry.value, entry.weight)
+        })
+    }
+
+    /// Adds an entry unless `key` has one, and returns the evicted values. `is_passing` if it is part of a long read.
+    pub(crate) fn insert(&mut self, key: K, value: V, weight: u64, is_passing: bool) -> Vec<V> {
         if self.entries.contains_key(&key) {
             return Vec::new();
         }
         if weight > self.capacity {
             return vec![value];
         }
-        let reserved = self.capacity / RESERVED_PARTS;
-        let has_room = self.protected.weight + weight <= self.capacity - reserved;
-        let previous_use = self.evicted.iter_mut().find_map(|generation| generation.remove(&key));
-        let is_protected = match previous_use {
-            Some(_) => has_room || previous_use > self.protected.oldest_use(),
-            None => has_room && self.weight() + weight <= self.capacity,
+        let [.., probation, protected] = &self.queues;
+        let has_room = protected.weight + weight <= self.capacity - self.capacity / RESERVED_PARTS;
+        let class = match self.evicted.iter_mut().find_map(|generation| generation.remove(&key)) {
+            Some(previous_use) if has_room || Some(previous_use) > protected.oldest_use() => Class::Protected,
+            Some(_) => Class::Passing,
+            None if is_passing => Class::Passing,
+            None if has_room && protected.weight + probation.weight + weight <= self.capacity => {
+                Class::Protected
+            }
+            None => Class::Probation,
         };
         self.clock += 1;
-        let queue = if is_protected { &mut self.protected } else { &mut self.probation };
-        queue.by_last_use.insert(self.clock, key);
-        queue.weight += weight;
-        self.entries.insert(key, Resident { value, weight, last_use: self.clock, hits: 0, is_protected });
-        self.evict(if previous_use.is_some() && !is_protected { reserved } else { self.capacity / 2 })
+        self.put(key, Resident { value, weight, last_use: self.clock, hits: 0, class });
+        self.evict()
     }
 
     /// Changes the weight of an entry, and returns the evicted values.
     pub(crate) fn set_weight(&mut self, key: &K, weight: u64) -> Vec<V> {
         let Some(entry) = self.entries.get_mut(key) else { return Vec::new() };
-        let queue = if entry.is_protected { &mut self.protected } else { &mut self.probation };
+        let queue = &mut self.queues[entry.class as usize];
         queue.weight = queue.weight - entry.weight + weight;
         entry.weight = weight;
-        self.evict(self.capacity / 2)
+        self.evict()
     }
 
-    /// Evicts until the entries fit. Entries on probation go first while they weigh more than `allowance`.
-    fn evict(&mut self, allowance: u64) -> Vec<V> {
+    fn put(&mut self, key: K, entry: Resident<V>) {
+        let queue = &mut self.queues[entry.class as usize];
+        queue.by_last_use.insert(entry.last_use, key);
+        queue.weight += entry.weight;
+        self.entries.insert(key, entry);
+    }
+
+    fn take(&mut self, key: &K) -> Option<Resident<V>> {
+        let entry = self.entries.remove(key)?;
+        let queue = &mut self.queues[entry.class as usize];
+        queue.by_last_use.remove(&entry.last_use);
+        queue.weight -= entry.weight;
+        Some(entry)
+    }
+
+    /// Evicts until the entries fit.
+    fn evict(&mut self) -> Vec<V> {
         let mut values = Vec::new();
         while self.weight() > self.capacity {
-            let from_probation = match (self.probation.oldest_use(), self.protected.oldest_use()) {
-                (Some(probation), Some(protected)) => {
-                    let is_stale =
-                        probation < protected && self.probation.weight > self.capacity / RESERVED_PARTS;
-                    probation != self.clock && (is_stale || self.probation.weight > allowance)
-                }
-                (probation, _) => probation.is_some(),
-            };
-            let queue = if from_probation { &mut self.probation } else { &mut self.protected };
+            let class = self.class_to_evict();
+            let queue = &mut self.queues[class as usize];
             let Some((last_use, key)) = queue.by_last_use.pop_first() else { break };
             let entry = self.entries.remove(&key).expect("a queue holds only resident keys");
             queue.weight -= entry.weight;
             values.push(entry.value);
-            self.remember(key, last_use);
+            if class != Class::Retired {
+                self.remember(key, last_use);
+            }
         }
         values
+    }
+
+    /// The entry that was just used is evicted last.
+    fn class_to_evict(&self) -> Class {
+        let [_, oldest @ ..] =
+            self.queues.each_ref().map(|queue| queue.oldest_use().filter(|used| *used != self.clock));
+        let [retired, passing, probation, _] = self.queues.each_ref().map(|queue| queue.weight);
+        let reserved = self.capacity / RESERVED_PARTS;
+        match oldest {
+            _ if retired > 0 => Class::Retired,
+            [Some(_), ..] if passing > reserved => Class::Passing,
+            [_, Some(used), Some(protected)] => {
+                let is_stale = used < protected && probation > reserved;
+                if is_stale || probation > self.capacity / 2 { Class::Probation } else { Class::Protected }
+            }
+            [_, Some(_), None] => Class::Probation,
+            [_, None, Some(_)] => Class::Protected,
+            _ if passing > 0 => Class::Passing,
+            _ if probation > 0 => Class::Probation,
+            _ => Class::Protected,
+        }
     }
 
     fn remember(&mut self, key: K, last_use: u64) {
@@ -174,9 +246,13 @@ mod tests {
 
     /// Reads `keys` in order, and counts the misses.
     fn misses(cache: &mut Residents<u64, ()>, keys: Range<u64>) -> usize {
+        read(cache, keys, false)
+    }
+
+    fn read(cache: &mut Residents<u64, ()>, keys: Range<u64>, is_passing: bool) -> usize {
         let mut is_miss = |key: &u64| {
             let is_miss = cache.get(key).is_none();
-            cache.insert(*key, (), WEIGHT);
+            cache.insert(*key, (), WEIGHT, is_passing);
             assert!(cache.peek(key).is_some() && cache.weight() <= ENTRIES * WEIGHT);
             is_miss
         };
@@ -208,11 +284,47 @@ mod tests {
     }
 
     #[test]
+    fn a_long_read_leaves_entries_that_were_read_only_once() {
+        for mut cache in [full(), Residents::new(ENTRIES * WEIGHT)] {
+            misses(&mut cache, 0..130);
+            read(&mut cache, 1000..5000, true);
+            assert_eq!(misses(&mut cache, 0..130), 0);
+        }
+    }
+
+    #[test]
+    fn the_first_long_read_gives_way_when_the_capacity_shrinks() {
+        let mut cache = Residents::new(ENTRIES * WEIGHT);
+        misses(&mut cache, 0..130);
+        read(&mut cache, 1000..1190, true);
+        cache.set_capacity(ENTRIES * WEIGHT * 3 / 4);
+        read(&mut cache, 1190..5000, true);
+        assert_eq!(misses(&mut cache, 0..130), 0);
+    }
+
+    #[test]
+    fn retired_entries_go_first_even_if_they_are_used_again() {
+        let mut cache = Residents::new(ENTRIES * WEIGHT);
+        misses(&mut cache, 0..ENTRIES);
+        (200..210).for_each(|key| cache.retire(&key));
+        assert_eq!([0; 3].map(|_| misses(&mut cache, 200..210)), [0; 3]);
+        misses(&mut cache, 1000..1010);
+        assert!((0..ENTRIES).all(|key| cache.peek(&key).is_none() == (200..210).contains(&key)));
+    }
+
+    #[test]
+    fn a_repeated_long_read_that_fits_is_cached() {
+        let mut cache = full();
+        let rounds = [0; 4].map(|_| read(&mut cache, 0..200, true));
+        assert!(rounds[0] == 200 && rounds[2..] == [0, 0], "{rounds:?}");
+    }
+
+    #[test]
     fn an_entry_that_grows_evicts_others() {
         let mut cache = Residents::new(ENTRIES * WEIGHT);
         misses(&mut cache, 0..ENTRIES);
         assert_eq!(cache.set_weight(&200, 11 * WEIGHT).len(), 10);
         assert_eq!(cache.weight(), ENTRIES * WEIGHT);
-        assert_eq!(cache.insert(ENTRIES, (), ENTRIES * WEIGHT + 1).len(), 1, "it could never fit");
+        assert_eq!(cache.insert(ENTRIES, (), ENTRIES * WEIGHT + 1, false).len(), 1, "it could never fit");
     }
 }

@@ -176,7 +176,7 @@ fn a_segment_stays_until_every_upload_that_relies_on_it_has_ended() {
     let [first, second] = [1, 2].map(|id| Upload { id, lease: CLAIM });
     let removed = || store.collect(&[], Duration::ZERO, false).unwrap().unwrap().removed;
     first.keep(&store, [b"given"]).unwrap();
-    assert!(second.has(&store, &hash));
+    assert_eq!(crate::transfer::has_all(&store, &[hash], Some(second)), [true]);
     first.end(&store);
     assert_eq!((removed(), expire_uploads(&store)), (0, false));
     // The client of the second has been killed.

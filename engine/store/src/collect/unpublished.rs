@@ -46,10 +46,8 @@ impl Upload {
         store.claims.lock().renew(self).segments = HashSet::new();
     }
 
-    /// Like [`Store::has`], with a claim of this upload.
-    #[must_use]
-    pub fn has(self, store: &Store, hash: &Hash) -> bool {
-        store.has_claiming(hash, || _ = store.claims.lock().renew(self).segments.insert(*hash))
+    pub(crate) fn claim(self, store: &Store, hashes: &[Hash]) {
+        store.claims.lock().renew(self).segments.extend(hashes);
     }
 
     /// Like [`Store::keep`], with claims of this upload.

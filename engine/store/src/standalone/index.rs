@@ -18,6 +18,7 @@ use super::log::{Deletion, Head, Log};
 use super::log_files::{LogFiles, is_gone};
 use super::{Standalone, collect};
 use crate::Result;
+use crate::cache::fetcher::Background;
 use crate::store::Store;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
@@ -136,6 +137,7 @@ impl IndexJob {
     fn run_with(self, grace: Duration) -> Result<bool> {
         self.successor.publish(grace, |sink| {
             let Some(Head { db, lineage }) = &self.head else { return Ok(None) };
+            let _background = Background::begin();
             let job = Build { incarnation: db.incarnation(), raft_index: Uuid::new_v4().as_u64_pair().1 };
             let root = match db.base() {
                 Some(base) if base.t() == db.basis() && !db.has_excised() => base.hash,

@@ -13,6 +13,8 @@ use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::store::Store;
+use crate::transfer::stored_anywhere;
+use crate::walk::AT_A_TIME;
 
 /// The fields of a segment's header.
 const MAGIC: &[u8] = b"ANSG";
@@ -49,17 +51,18 @@ pub(super) fn copy(
     sink: &mut dyn SegmentSink,
     count: &dyn Fn(u64),
 ) -> Result<Hash> {
-    let Segment::Root(_, mut record) = Segment::decode(&root, &source.stored_anywhere(&root)?)? else {
-        return Err(malformed(root));
-    };
+    let segment = Segment::decode(&root, &source.stored_anywhere(&root)?)?;
+    let children = Vec::from_iter(segment.names(u8::MAX).into_iter().map(|(hash, _)| hash));
+    let Segment::Root(_, mut record) = segment else { return Err(malformed(root)) };
     let mut copier = Copier { source, build, sink, count, copies: HashMap::new() };
+    copier.copy_all(&children)?;
     let Root { schema, stats, log, ids, levels, .. } = &mut record;
     for hash in [schema, stats] {
-        *hash = copier.copy(*hash)?.0;
+        *hash = copier.copies[&*hash].0;
     }
     let trees = levels.iter_mut().flat_map(|level| level.current.iter_mut().chain(&mut level.history));
     for tree in trees.chain([log, ids]).flatten() {
-        (tree.hash, tree.stored) = copier.copy(tree.hash)?;
+        (tree.hash, tree.stored) = copier.copies[&tree.hash];
     }
     let (_, stored) = Segment::Root(build, record).as_root_of(build).ok_or_else(|| malformed(root))?;
     let (root, _) = copier.put(&stored)?;
@@ -67,22 +70,27 @@ pub(super) fn copy(
 }
 
 impl Copier<'_> {
-    /// Copies a segment and those below it.
-    fn copy(&mut self, hash: Hash) -> Result<(Hash, u64)> {
-        if let Some(copy) = self.copies.get(&hash) {
-            return Ok(*copy);
+    /// Copies segments and those below them.
+    fn copy_all(&mut self, hashes: &[Hash]) -> Result<()> {
+        for some in hashes.chunks(AT_A_TIME) {
+            let new = Vec::from_iter(some.iter().copied().filter(|hash| !self.copies.contains_key(hash)));
+            let mut read = new.iter().zip(stored_anywhere(self.source, &new)?);
+            read.try_for_each(|(hash, stored)| self.copy(*hash, stored.into()))?;
         }
-        let mut stored = self.source.stored_anywhere(&hash)?.to_vec();
+        Ok(())
+    }
+
+    fn copy(&mut self, hash: Hash, mut stored: Vec<u8>) -> Result<()> {
         // This also verifies the segment, whose copy has a valid hash in any case.
         if let Segment::Inner(inner) = Segment::decode(&hash, &stored)? {
-            inner.entries.iter().try_for_each(|entry| self.copy(entry.hash).map(drop))?;
+            self.copy_all(&Vec::from_iter(inner.entries.iter().map(|entry| entry.hash)))?;
             stored = self.relinked(&inner, &stored).ok_or_else(|| malformed(hash))?;
         }
         stored[INCARNATION].copy_from_slice(&self.build.incarnation.0.to_le_bytes());
         stored[BUILD].copy_from_slice(&self.build.raft_index.to_le_bytes());
         let copy = self.put(&stored)?;
         self.copies.insert(hash, copy);
-        Ok(copy)
+        Ok(())
     }
 
     /// An uncompressed inner node that refers to the copies of its children.

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 /// A request as the server received it.
 #[derive(Clone, Debug)]
@@ -22,6 +23,8 @@ pub(crate) enum Reply {
     Status(u16, Vec<u8>),
     /// Status 200 without `Content-Length`.
     Chunked(Vec<u8>),
+    /// Status 200, with this pause before each byte of the body.
+    Slow(Vec<u8>, Duration),
     /// No response, until the client closes the connection.
     Silence,
 }
@@ -93,6 +96,14 @@ fn serve(mut stream: &TcpStream, reply: &dyn Fn(Received) -> Reply) -> io::Resul
                 response.extend([format!("{:x}\r\n", chunk.len()).as_bytes(), chunk, b"\r\n"].concat());
             }
             stream.write_all(&response)
+        }
+        Reply::Slow(body, pause) => {
+            stream.set_nodelay(true)?;
+            write!(stream, "HTTP/1.1 200 X\r\n{common}content-length: {}\r\n\r\n", body.len())?;
+            body.chunks(1).try_for_each(|byte| {
+                thread::sleep(pause);
+                stream.write_all(byte)
+            })
         }
         Reply::Silence => reader.read_to_end(&mut Vec::new()).map(drop),
     }

@@ -8,7 +8,7 @@ use super::cursor::Page;
 use super::cursor::seal::{Seal, Terms};
 use super::cursor::token::{Lead, Token, hash};
 use super::request::{Options, Resolver};
-use super::search_version::SearchVersion;
+use super::result_version::ResultVersion;
 use super::speculate::clock;
 use super::stream::Delivery;
 use crate::Result;
@@ -93,7 +93,7 @@ pub(super) struct ReadContext<'a> {
     /// The terms of `token`. Empty for a new result.
     terms: Terms,
     identity: u64,
-    pub(super) search: SearchVersion,
+    pub(super) version: ResultVersion,
 }
 
 impl<'a> ReadContext<'a> {
@@ -105,13 +105,13 @@ impl<'a> ReadContext<'a> {
             [] => (None, Terms::default()),
             bytes => seal.open(bytes, clock()).map(|(token, terms)| (Some(token), terms))?,
         };
-        let search = SearchVersion::new(identity, token.as_ref().map(|token| token.request));
-        if !search.resumes_search() && token.as_ref().is_some_and(|token| !request.has(token, identity)) {
+        let version = ResultVersion::new(identity, token.as_ref().map(|token| token.request));
+        if !version.resumes_versioned() && token.as_ref().is_some_and(|token| !request.has(token, identity)) {
             return Err(Error::new(Code::CursorMismatch, "the resume token belongs to a different request")
                 .hint("send the token with the original request, or send this request without a token"));
         }
         let chunk_rows = request.options().map_or(0, |options| options.chunk_rows);
-        Ok(Self { api, caller, options, chunk_rows, seal, token, terms, identity, search })
+        Ok(Self { api, caller, options, chunk_rows, seal, token, terms, identity, version })
     }
 
     pub(super) fn resolver(&self) -> Resolver<'a> {
@@ -144,7 +144,7 @@ impl<'a> ReadContext<'a> {
         let expires_ms = self.terms.expires_ms.or_else(|| resolver.is_restricted().then(lifetime));
         let terms = Terms { expires_ms, policies: resolver.take_policies() };
         let (request, seal, read) = (self.identity, self.seal.clone(), resolver.into_read());
-        let search = self.search.clone();
+        let version = self.version.clone();
         Delivery {
             served_by: self.api.endpoint.clone(),
             cursor_id: request.to_be_bytes(),
@@ -155,7 +155,7 @@ impl<'a> ReadContext<'a> {
             rows_before: self.delivered(),
             lead: self.lead(),
             token: Box::new(move |rows, lead| {
-                let request = search.token_hash(request);
+                let request = version.token_hash(request);
                 seal.close(&Token { request, rows, databases: read.clone(), lead }, &terms)
             }),
         }

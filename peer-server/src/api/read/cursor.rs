@@ -78,6 +78,11 @@ pub trait Sink {
         u64::MAX
     }
 
+    /// Whether the reader is expected to take all rows, instead of stopping after a page.
+    fn takes_all_rows(&self) -> bool {
+        self.chunk_rows() == usize::MAX
+    }
+
     /// Adds warnings to the chunk of the row after the next `ahead` rows, unless its page or stream already has them.
     fn warn(&mut self, _ahead: u64, _warnings: Vec<v1::WarningDetail>) {}
 

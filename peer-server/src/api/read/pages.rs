@@ -78,8 +78,8 @@ impl Api {
     async fn page(&self, caller: &Caller, read: Read, key: Vec<u8>) -> Result<Events> {
         let (first, rows) = (read.delivery.rows_before, u64::from(read.chunk_rows));
         let parking_of =
-            |is_search: bool| self.parking(caller, [key.as_slice(), &[is_search.into()]].concat());
-        let parking = parking_of(read.search.resumes_search());
+            |is_versioned: bool| self.parking(caller, [key.as_slice(), &[is_versioned.into()]].concat());
+        let parking = parking_of(read.version.resumes_versioned());
         let behind = first.saturating_sub(rows * SKIPPED_PAGES_MAX)..=first;
         if let Some((at, events)) = self.parked.resume_page(&parking, behind) {
             let page = PageReader { events, start: Position { rows: first, ..at }, rows, parking };
@@ -88,11 +88,11 @@ impl Api {
                 outcome => return outcome.unwrap_or_else(|_| Err(out_of_time())),
             }
         }
-        let (job, search) = (read.job.clone(), read.search.clone());
+        let (job, version) = (read.job.clone(), read.version.clone());
         job.observations.set_paged();
         let mut events = self.start_on(Thread::Worker, read, RowLimit { rows, origin: first }).await?;
         let Some(Event::Header(header)) = events.next().await.transpose()? else { return Err(worker_lost()) };
-        let parking = parking_of(search.is_search());
+        let parking = parking_of(version.is_versioned());
         PageReader { events, start: Position { header, rows: first, job }, rows, parking }.into_events().await
     }
 

@@ -1,4 +1,4 @@
-//! A cache of prepared queries, keyed by their text, so that a repeated query is not parsed and validated again.
+//! A cache of prepared queries and pull patterns, keyed by their text, so that a repeated one is not parsed and validated again.
 //!
 //! Prepared queries hold no facts, so all callers share them. The cache is bounded in bytes. An entry gains queries and
 //! plans while it is used, so it is weighed again after each use.
@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use annals_edn::{Edn, read_one};
 use annals_peer::query::policy::Policies;
-use annals_peer::query::{PreparedCell, Resources};
+use annals_peer::query::{Pattern, PreparedCell, Resources};
 use annals_transport::process::memory::limit;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
+
+use crate::Result;
 
 /// The cache gets the memory limit divided by this, up to a maximum.
 const SHARE: u64 = 32;
@@ -21,11 +24,19 @@ const MAX_BYTES: u64 = 256 << 20;
 const ENTRY_BYTES: usize = 512;
 /// An entry of this size causes its evictions at once. The cache otherwise defers them for dozens of insertions.
 const LARGE_BYTES: usize = 64 << 10;
+/// Pull patterns get the capacity for queries divided by this, and their estimated size is this multiple of their text.
+const PATTERN_SHARE: u64 = 16;
+const PATTERN_BYTES_PER_BYTE: usize = 128;
+/// A longer pattern is not cached.
+const MAX_PATTERN_BYTES: usize = 4 << 10;
+
+/// A pull pattern, and the form from which it was parsed.
+pub(crate) type ParsedPattern = Arc<(Pattern, Edn)>;
 
 /// A bounded cache of prepared queries.
 pub struct Plans {
-    /// By the hash of the text, which can be long.
-    by_text: Cache<blake3::Hash, Arc<Entry>>,
+    by_text: Cache<Arc<str>, Arc<Entry>>,
+    patterns: Cache<String, ParsedPattern>,
     /// The compiled predicates of policies.
     pub(crate) policies: Policies,
     /// The threads and spill space that the queries share.
@@ -33,7 +44,7 @@ pub struct Plans {
 }
 
 struct Entry {
-    key: blake3::Hash,
+    text: Arc<str>,
     cell: Arc<PreparedCell>,
     /// The size of `cell` when it was last weighed.
     bytes: AtomicUsize,
@@ -59,12 +70,15 @@ impl Plans {
     }
 
     fn with_capacity(bytes: u64) -> Plans {
-        let weigh = |_: &blake3::Hash, entry: &Arc<Entry>| {
-            u32::try_from(ENTRY_BYTES + entry.bytes.load(Relaxed)).unwrap_or(u32::MAX)
+        let weigh = |text: &Arc<str>, entry: &Arc<Entry>| {
+            u32::try_from(ENTRY_BYTES + text.len() + entry.bytes.load(Relaxed)).unwrap_or(u32::MAX)
         };
         let builder = Cache::builder().max_capacity(bytes).weigher(weigh);
         let by_text = builder.eviction_policy(EvictionPolicy::lru()).build();
-        Plans { by_text, policies: Policies::default(), resources: None }
+        let weigh = |text: &String, _: &_| (ENTRY_BYTES + text.len() * PATTERN_BYTES_PER_BYTE) as u32;
+        let builder = Cache::builder().max_capacity(bytes / PATTERN_SHARE).weigher(weigh);
+        let patterns = builder.eviction_policy(EvictionPolicy::lru()).build();
+        Plans { by_text, patterns, policies: Policies::default(), resources: None }
     }
 
     /// The prepared queries for `text`, one for each shape of arguments. What is added to them counts towards the
@@ -81,9 +95,25 @@ impl Plans {
         CachedQueries { plans: self.clone(), entry: self.entry(text) }
     }
 
+    /// [`parse_pattern`], unless its result is cached.
+    pub(crate) fn pattern(&self, text: &str) -> Result<ParsedPattern> {
+        if let Some(known) = self.patterns.get(text) {
+            return Ok(known);
+        }
+        let parsed = parse_pattern(text)?;
+        if text.len() <= MAX_PATTERN_BYTES {
+            self.patterns.insert(text.to_owned(), parsed.clone());
+            self.patterns.run_pending_tasks();
+        }
+        Ok(parsed)
+    }
+
     fn entry(&self, text: &str) -> Arc<Entry> {
-        let key = blake3::hash(text.as_bytes());
-        self.by_text.get_with(key, || Arc::new(Entry { key, cell: Arc::default(), bytes: 0.into() }))
+        self.by_text.get(text).unwrap_or_else(|| {
+            let text = Arc::<str>::from(text);
+            let new = || Arc::new(Entry { text: text.clone(), cell: Arc::default(), bytes: 0.into() });
+            self.by_text.get_with(text.clone(), new)
+        })
     }
 
     /// The cache asks for the weight of an entry only when it is inserted.
@@ -94,11 +124,17 @@ impl Plans {
             return;
         }
         entry.bytes.store(bytes, Relaxed);
-        self.by_text.insert(entry.key, entry.clone());
+        self.by_text.insert(entry.text.clone(), entry.clone());
         if bytes >= LARGE_BYTES {
             self.by_text.run_pending_tasks();
         }
     }
+}
+
+/// Parses a pull pattern.
+pub(crate) fn parse_pattern(text: &str) -> Result<ParsedPattern> {
+    let form = read_one(text)?;
+    Ok(Arc::new((Pattern::parse(&form)?, form)))
 }
 
 impl CachedQueries {
@@ -128,6 +164,20 @@ mod tests {
     use annals_results::queries::prepare;
 
     use super::*;
+
+    #[test]
+    fn only_short_patterns_are_parsed_once() {
+        let plans = Plans::with_capacity(64 << 20);
+        let is_cached =
+            |text: &str| Arc::ptr_eq(&plans.pattern(text).unwrap(), &plans.pattern(text).unwrap());
+        assert!(is_cached("[:a/b {:a/c [*]}]"));
+        assert!(!is_cached(&format!("[:a/{}]", "b".repeat(MAX_PATTERN_BYTES))));
+        assert!(plans.pattern("[:a/b").is_err());
+        for number in 0..50 {
+            plans.pattern(&format!("[:a{number}/{}]", "b".repeat(4000))).unwrap();
+        }
+        assert!((1..=8).contains(&plans.patterns.iter().count()));
+    }
 
     #[test]
     fn large_queries_evict_each_other_but_not_one_in_use() {

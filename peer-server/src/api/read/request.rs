@@ -3,7 +3,8 @@
 mod freshness;
 mod transaction;
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
@@ -42,6 +43,8 @@ const MAX_INLINE_WAIT: Duration = Duration::from_millis(10);
 /// How long a read waits for a basis that this peer has not reached.
 pub(crate) const BASIS_TIMEOUT: Duration = Duration::from_secs(5);
 
+static UNNAMED: LazyLock<v1::DatabaseValue> = LazyLock::new(v1::DatabaseValue::default);
+
 /// One resolved input of a query.
 pub enum Argument {
     /// A database value.
@@ -78,7 +81,8 @@ impl Options {
     /// # Errors
     /// `INVALID_ARGUMENT` for a negative offset or limit.
     pub fn of(options: Option<&v1::StreamOptions>) -> Result<Options> {
-        let options = options.cloned().unwrap_or_default();
+        let unset = v1::StreamOptions::default();
+        let options = options.unwrap_or(&unset);
         let count = |what: &'static str, n: i64| {
             u64::try_from(n).map_err(|_| {
                 Error::new(Code::InvalidArgument, format!("{what} must not be negative, but is {n}"))
@@ -144,7 +148,7 @@ pub struct Resolver<'a> {
     started: Instant,
     transaction: Option<Box<Transaction>>,
     /// The request field that is being resolved.
-    within: String,
+    within: Cow<'static, str>,
 }
 
 impl<'a> Resolver<'a> {
@@ -172,7 +176,7 @@ impl<'a> Resolver<'a> {
             has_predicates: false,
             started: Instant::now(),
             transaction: None,
-            within: "database".to_owned(),
+            within: "database".into(),
         }
     }
 
@@ -229,26 +233,40 @@ impl<'a> Resolver<'a> {
     /// `DB_NOT_FOUND`, `BASIS_NOT_REACHED`, `BASIS_COLLECTED`, `INVALID_ARGUMENT`, `CURSOR_EXPIRED`, `ROLE_MISSING`;
     /// the error of a speculative transaction.
     pub async fn database(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<Db> {
-        let unnamed = v1::DatabaseValue::default();
-        let wanted = wanted.unwrap_or(&unnamed);
+        let wanted = wanted.unwrap_or_else(|| &UNNAMED);
         if let Some(Transaction { database, db, .. }) = self.transaction_of(wanted)? {
-            let db = self.viewed(database, db.clone(), wanted.view.as_ref()).await?;
+            let db = self.viewed(database, db.clone(), wanted.view.as_ref())?;
             return self.filtered(db, &wanted.filters);
         }
         let (database, db) = self.committed(wanted).await?;
-        let restriction = self.restriction(&database).await?;
-        let transactions = transactions(wanted)?;
-        let db = match (transactions.is_empty(), restriction) {
-            (true, None) => db,
-            (true, Some(restriction)) => {
-                restriction.apply(&self.api.plans.policies, &actor_of(self.caller.principal()), db)?
+        let is_plain = wanted.with.is_empty() && wanted.speculated.is_empty() && self.fixed.is_none();
+        let db = match is_plain {
+            true => {
+                let restriction = self.record(&database, Restriction::current(&self.caller, &database));
+                self.restricted(db, restriction)?
             }
-            (false, restriction) => {
-                Box::pin(self.speculation(db, restriction, transactions, wanted)).await?.db
-            }
+            false => Box::pin(self.resumed_or_speculative(&database, db, wanted)).await?,
         };
-        let db = self.viewed(&database, db, wanted.view.as_ref()).await?;
+        let db = self.viewed(&database, db, wanted.view.as_ref())?;
         self.filtered(db, &wanted.filters)
+    }
+
+    async fn resumed_or_speculative(
+        &mut self,
+        database: &Database,
+        db: Db,
+        wanted: &v1::DatabaseValue,
+    ) -> Result<Db> {
+        let restriction = self.restriction(database).await?;
+        match transactions(wanted)? {
+            none if none.is_empty() => self.restricted(db, restriction),
+            transactions => Ok(self.speculation(db, restriction, transactions, wanted).await?.db),
+        }
+    }
+
+    fn restricted(&self, db: Db, restriction: Option<Restriction>) -> Result<Db> {
+        let Some(restriction) = restriction else { return Ok(db) };
+        restriction.apply(&self.api.plans.policies, &actor_of(self.caller.principal()), db)
     }
 
     /// What the transactions of `wanted` would do, and the basis that they follow.
@@ -256,8 +274,7 @@ impl<'a> Resolver<'a> {
     /// # Errors
     /// As [`Resolver::database`]; `INVALID_VIEW` for a history view.
     pub async fn with(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<(T, Speculation)> {
-        let unnamed = v1::DatabaseValue::default();
-        let wanted = wanted.unwrap_or(&unnamed);
+        let wanted = wanted.unwrap_or_else(|| &UNNAMED);
         if wanted.view.as_ref().is_some_and(|view| view.history) {
             return Err(Error::new(Code::InvalidView, "cannot apply a transaction to a history view"));
         }
@@ -277,12 +294,17 @@ impl<'a> Resolver<'a> {
         } else {
             Restriction::current(&self.caller, database)
         };
+        Ok(self.record(database, restriction))
+    }
+
+    /// Records the policy of the database that was resolved last.
+    fn record(&mut self, database: &Database, restriction: Option<Restriction>) -> Option<Restriction> {
         self.policies.push(restriction.as_ref().map(|restriction| restriction.basis(&self.caller, database)));
         if let (Some(dependency), Some(restriction)) = (self.dependencies.databases.last_mut(), &restriction)
         {
             dependency.policy = Some((restriction.policy.clone(), restriction.present.basis()));
         }
-        Ok(restriction)
+        restriction
     }
 
     async fn speculation(
@@ -374,7 +396,7 @@ impl<'a> Resolver<'a> {
         if tag.as_str() != "annals/db" {
             return Ok(Argument::Form(form));
         }
-        let wanted = database_value(map)?;
+        let wanted = Box::new(database_value(map)?);
         Ok(Argument::Database(Box::pin(self.database(Some(&wanted))).await?))
     }
 
@@ -386,7 +408,7 @@ impl<'a> Resolver<'a> {
         match &given.input {
             Some(Given::Edn(text)) => self.argument(text).await,
             Some(Given::Database(wanted)) => {
-                let outer = std::mem::replace(&mut self.within, format!("inputs[{at}].database"));
+                let outer = std::mem::replace(&mut self.within, format!("inputs[{at}].database").into());
                 let db = Box::pin(self.database(Some(wanted))).await?;
                 self.within = outer;
                 Ok(Argument::Database(db))
@@ -412,7 +434,7 @@ impl<'a> Resolver<'a> {
         })
     }
 
-    async fn viewed(&self, database: &Database, db: Db, view: Option<&v1::View>) -> Result<Db> {
+    fn viewed(&self, database: &Database, db: Db, view: Option<&v1::View>) -> Result<Db> {
         let Some(view) = view else { return Ok(db) };
         let mut db = db;
         if let Some(point) = &view.as_of {

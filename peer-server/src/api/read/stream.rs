@@ -186,7 +186,8 @@ impl Sink for ChunkSender<'_> {
         let end = self.rows + u64::from(chunk.row_count);
         let due = self.warnings.unsent.extract_if(.., |(row, _)| *row < end || !more);
         chunk.warnings = due.map(|(_, warning)| warning).collect();
-        self.job.usage.bytes_sent.fetch_add(chunk.encoded_len() as u64, Relaxed);
+        let bytes = chunk.encoded_len();
+        self.job.usage.bytes_sent.fetch_add(bytes as u64, Relaxed);
         if more && !self.job.abandon_inline() {
             self.job.pace(0);
         }
@@ -199,8 +200,9 @@ impl Sink for ChunkSender<'_> {
         }
         let lead = self.passed.as_ref().map(|mark| mark.behind(chunk.rows_sent));
         chunk.resume_token = (self.delivery.token)(chunk.rows_sent, lead).into();
-        if chunk.row_count == 1 {
-            let (row, limit) = (chunk.rows_sent, self.delivery.answer_bytes.saturating_sub(ENVELOPE_BYTES));
+        let (row, limit) = (chunk.rows_sent, self.delivery.answer_bytes.saturating_sub(ENVELOPE_BYTES));
+        // Only a chunk near the limit is measured again. The fields that were set since are smaller than an envelope.
+        if chunk.row_count == 1 && bytes + chunk.resume_token.len() + ENVELOPE_BYTES > limit {
             chunk = checked(chunk, limit, TOO_LARGE).map_err(|error| error.with("row", row))?;
         }
         match &mut self.channel {
@@ -226,10 +228,13 @@ impl Sink for ChunkSender<'_> {
     }
 
     fn warn(&mut self, ahead: u64, mut warnings: Vec<v1::WarningDetail>) {
+        if warnings.is_empty() {
+            return;
+        }
         let row = self.rows + ahead;
         let end = row.saturating_add(self.page_rows(ahead));
         let RowWarnings { known, page_end, unsent } = &mut self.warnings;
-        if !warnings.is_empty() && std::mem::replace(page_end, end) != end {
+        if std::mem::replace(page_end, end) != end {
             known.clear();
         }
         warnings.retain(|warning| !known.contains(warning));

@@ -77,8 +77,10 @@ impl Api {
     ) -> Result<(Job, Prepared<'a, v1::PullResponse>)> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let (pattern, max_bytes) = (request.pattern.clone(), limit(request.answer_bytes));
+        let plans = self.plans.clone();
         let work = move |db: &Db, job: &Job, token: NextToken| {
-            let (values, warnings) = cursor::query::pull_with_warnings(db, &request, job)?;
+            let parsed = plans.pattern(&request.pattern);
+            let (values, warnings) = cursor::query::pull_with_warnings(db, &request, parsed, job)?;
             let ((incarnation, basis_t), transaction_token) = (basis(db), token.after(job).issue()?);
             Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token, warnings })
         };

@@ -13,6 +13,7 @@ use annals_transport::context::RequestContext;
 use annals_transport::telemetry::metrics::{Counter, Durations};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout_at;
 use tracing::field::Empty;
 
 use super::cursor::Producer;
@@ -21,7 +22,7 @@ use super::stream::{ChunkSender, Delivery, Events, RowLimit, out_of_time, worker
 use crate::Result;
 use crate::activity::{Activity, redacted};
 use crate::config::Quota;
-use crate::scheduler::{CancelOnDrop, Capacity, Job, MemoryBudget, Scheduler, Slot};
+use crate::scheduler::{CancelOnDrop, Capacity, Job, MemoryBudget, Scheduler, Slot, State};
 
 /// The extra time that a worker has to report its own timeout.
 const GRACE: Duration = Duration::from_millis(100);
@@ -182,8 +183,10 @@ impl Workers {
         R: Send + 'static,
         W: FnOnce(&Workers, &Job, &mut Slot, oneshot::Sender<Result<R>>) + Send + 'static,
     {
-        let admitted = tokio::time::timeout_at(deadline.into(), self.0.scheduler.admit(&job)).await;
-        let admitted = admitted.unwrap_or_else(|_| Err(self.0.scheduler.queue_timeout()));
+        let admitted = match self.0.scheduler.enter(&job) {
+            Ok(slot) if job.state() == State::Queued => Box::pin(self.await_start(slot, deadline)).await,
+            entered => entered,
+        };
         let mut slot = admitted.inspect_err(|error| self.activity().record(&job, Some(error)))?;
         let (sender, mut receiver) = oneshot::channel();
         if thread == Thread::Inline && job.usage.queued_us.load(Relaxed) == 0 {
@@ -197,9 +200,13 @@ impl Workers {
         spawn_blocking(move || {
             context.in_scope(|| trace_reads(&read_span(&job), || work(&workers, &job, &mut slot, sender)));
         });
-        let left = deadline.saturating_duration_since(Instant::now()) + GRACE;
-        let sent = tokio::time::timeout(left, receiver).await.map_err(|_| out_of_time())?;
-        sent.map_err(|_| worker_lost())?
+        let sent = Box::pin(timeout_at((deadline.max(Instant::now()) + GRACE).into(), receiver)).await;
+        sent.map_err(|_| out_of_time())?.map_err(|_| worker_lost())?
+    }
+
+    async fn await_start(&self, slot: Slot, deadline: Instant) -> Result<Slot> {
+        let started = timeout_at(deadline.into(), self.0.scheduler.await_start(slot)).await;
+        started.unwrap_or_else(|_| Err(self.0.scheduler.queue_timeout()))
     }
 
     /// Records the end of a job that has run since `begun`, and returns its outcome for the client.

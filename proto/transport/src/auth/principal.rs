@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::claims::{self, Claims};
 use super::identity::{Identity, Role, encode_identities};
 use super::rights::{Grant, Rights, RowPolicy};
+use super::token_key::{Fingerprints, TokenKey};
 use crate::context::Party;
 
 /// The id of the caller that has no credential, where that is allowed.
@@ -36,6 +37,8 @@ pub struct Principal {
     pub(super) fingerprint: Option<Fingerprint>,
     /// The form in which it is forwarded, encoded on first use.
     pub(super) encoded: OnceLock<Bytes>,
+    /// The first key that has sealed a token for it, with [`fingerprints`](super::token_key::fingerprints).
+    pub(super) sealed_by: OnceLock<(TokenKey, Fingerprints)>,
 }
 
 /// How a principal was authenticated. It contains no secret.
@@ -175,6 +178,7 @@ impl Principal {
             edition: 0,
             fingerprint: None,
             encoded: OnceLock::new(),
+            sealed_by: OnceLock::new(),
         }
     }
 

@@ -3,6 +3,8 @@
 //! The MAC is a keyed BLAKE3 hash, and also the nonce of the key stream, which is the extended output of another (the SIV
 //! construction). Each kind of token starts its header with a format byte of its own.
 
+use super::principal::Principal;
+
 /// A token secret of a cluster.
 #[derive(Clone)]
 pub struct TokenKey([u8; 32]);
@@ -68,7 +70,7 @@ impl TokenKey {
         let mut block = [0; blake3::BLOCK_LEN];
         for part in bytes.chunks_mut(blake3::BLOCK_LEN) {
             stream.fill(&mut block);
-            part.iter_mut().zip(block).for_each(|(byte, key)| *byte ^= key);
+            part.iter_mut().zip(&block).for_each(|(byte, key)| *byte ^= key);
         }
     }
 
@@ -81,6 +83,17 @@ impl TokenKey {
         }
         *hasher.finalize().as_bytes().first_chunk().expect("at most 32 bytes are taken")
     }
+}
+
+/// [`TokenKey::fingerprint`] and [`TokenKey::of_principal`].
+pub(super) type Fingerprints = ([u8; 4], [u8; 8]);
+
+/// The fingerprints of `key` and of `principal`, which remembers them.
+#[must_use]
+pub fn fingerprints(key: &TokenKey, principal: &Principal) -> Fingerprints {
+    let compute = || (key.fingerprint(), key.of_principal(principal.id()));
+    let (first_key, known) = principal.sealed_by.get_or_init(|| (key.clone(), compute()));
+    if first_key.0 == key.0 { *known } else { compute() }
 }
 
 impl std::fmt::Debug for TokenKey {

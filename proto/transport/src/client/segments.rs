@@ -4,8 +4,10 @@
 //! nothing for a second, the next one is asked as well. Each segment is verified against its hash, so a corrupt copy
 //! counts as missing. Requests run on a dedicated thread, because the blocked callers may be workers of the process's
 //! main runtime.
+//!
+//! A request times out only if no data arrives, and one that has delivered segments is repeated for the rest.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,8 +22,10 @@ use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use http_body_util::BodyExt;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
+use tower::ServiceExt;
 
 use crate::client::connect::ConnectOptions;
 use crate::client::connections::Connections;
@@ -45,12 +49,17 @@ const RESPONSES: &str = "responses";
 const MAX_NAMES: usize = 1_024;
 /// The largest segment is a log leaf with one transaction.
 const MESSAGE_BYTES: usize = 64 << 20;
-/// The time allowed for a response to start.
+/// The time allowed for a response to start, while the node sends nothing else.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time without a segment after which another node is asked as well.
+/// The time without data after which another node is asked as well.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
-/// The time allowed for the next segment. It is long because a node may throttle transfers, and be the only source.
-const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same while that node sends other segments. The link is then busy, and a second request would only add to that.
+const BUSY_HEDGE_DELAY: Duration = Duration::from_secs(10);
+/// The time allowed for more data. It is long because a node may throttle transfers, and be the only source.
+const DATA_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a long request is accompanied by an empty one. A server that receives nothing for 30 s sends a ping, which
+/// may wait behind the segments until it times out.
+const SIGNAL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long unresponsive nodes are retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1)).with_jitter();
@@ -69,8 +78,8 @@ struct Fetcher {
     nodes: watch::Receiver<Vec<String>>,
     /// The index of the node that last returned data.
     last: AtomicUsize,
-    /// The number of segments that all fetches have received.
-    received: AtomicUsize,
+    /// The number of data frames that all fetches have received from each node.
+    frames: Mutex<HashMap<String, Arc<AtomicUsize>>>,
     /// When the fetcher last moved away from the leader.
     leader_skipped: Mutex<Option<Instant>>,
     is_cut_off: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
@@ -80,7 +89,7 @@ struct Fetcher {
 struct Transfer {
     wanted: HashSet<Name>,
     found: Vec<(Name, Bytes)>,
-    /// When a request last started or a segment last arrived.
+    /// When a request last started or data last arrived.
     progressed: Instant,
     /// The index of the node that sent the last segment.
     sender: Option<usize>,
@@ -121,7 +130,7 @@ impl SegmentSource {
             is_client,
             nodes,
             last: AtomicUsize::new(0),
-            received: AtomicUsize::new(0),
+            frames: Mutex::default(),
             leader_skipped: Mutex::default(),
             is_cut_off: OnceLock::new(),
         });
@@ -146,7 +155,7 @@ impl SegmentSource {
     }
 }
 
-/// Makes a fetch from `source` fail once no fetch has received a segment for a second while `is_cut_off` is true.
+/// Makes a fetch from `source` fail once no fetch has received data for a second while `is_cut_off` is true.
 #[cfg(feature = "listener")]
 pub fn abandon_fetches_if(source: &SegmentSource, is_cut_off: impl Fn() -> bool + Send + Sync + 'static) {
     source.fetcher.is_cut_off.get_or_init(|| Box::new(is_cut_off));
@@ -173,15 +182,16 @@ fn blocking<T>(wait: impl FnOnce() -> T) -> T {
 
 impl Fetcher {
     async fn fetch_unless_cut_off(&self, wanted: HashSet<Name>) -> Result<Vec<(Name, Bytes)>, Error> {
-        let transfer =
-            Mutex::new(Transfer { wanted, found: Vec::new(), progressed: Instant::now(), sender: None });
+        let transfer = Transfer { wanted, found: Vec::new(), progressed: Instant::now(), sender: None };
+        let transfer = Arc::new(Mutex::new(transfer));
+        let all_frames = || lock(&self.frames).values().map(|it| it.load(Ordering::Relaxed)).sum::<usize>();
         let mut fetch = pin!(self.fetch(&transfer));
         loop {
-            let received = self.received.load(Ordering::Relaxed);
+            let frames = all_frames();
             if let Ok(result) = tokio::time::timeout(HEDGE_DELAY, &mut fetch).await {
                 return result;
             }
-            let is_stalled = self.received.load(Ordering::Relaxed) == received;
+            let is_stalled = all_frames() == frames;
             if is_stalled && self.is_cut_off.get().is_some_and(|check| check()) {
                 let message = "this peer has lost contact with the transactors";
                 return Err(Error::new(Code::SegmentUnavailable, message).with(RECONNECT, true));
@@ -189,28 +199,34 @@ impl Fetcher {
         }
     }
 
-    async fn fetch(&self, transfer: &Mutex<Transfer>) -> Result<Vec<(Name, Bytes)>, Error> {
-        let (nodes, first, begun) =
+    async fn fetch(&self, transfer: &Arc<Mutex<Transfer>>) -> Result<Vec<(Name, Bytes)>, Error> {
+        let (nodes, first, mut begun) =
             (self.nodes.borrow().clone(), self.last.load(Ordering::Relaxed), Instant::now());
         let request = async |at: usize, pause| {
             if let Some(pause) = pause {
                 tokio::time::sleep(pause).await;
             }
-            (at, self.fetch_from(&nodes[at], at, transfer).await)
+            tokio::select! {
+                leads = self.fetch_from(&nodes[at], at, transfer) => (at, leads),
+                error = self.signal(&nodes[at]) => (at, Err(error)),
+            }
         };
         let mut untried: VecDeque<usize> = (first..first + nodes.len()).map(|at| at % nodes.len()).collect();
         let (mut requests, mut backoffs) = (FuturesUnordered::new(), vec![BACKOFF; nodes.len()]);
         let (mut failure, mut denial, mut starts_next, mut responses) = (None, None, true, 0);
+        let mut of_asked = Arc::<AtomicUsize>::default();
         loop {
             if let Some(at) = untried.pop_front_if(|_| starts_next) {
                 lock(transfer).progressed = Instant::now();
+                of_asked = self.frames_of(&nodes[at]);
                 requests.push(request(at, None));
             }
-            let hedge_at = lock(transfer).progressed + HEDGE_DELAY;
+            let frames = of_asked.load(Ordering::Relaxed);
             let ended = tokio::select! {
                 ended = requests.next() => ended,
-                () = tokio::time::sleep_until(hedge_at.into()), if !untried.is_empty() => {
-                    starts_next = lock(transfer).progressed.elapsed() >= HEDGE_DELAY;
+                () = tokio::time::sleep(HEDGE_DELAY), if !untried.is_empty() => {
+                    let is_silent = of_asked.load(Ordering::Relaxed) == frames;
+                    starts_next = is_silent || lock(transfer).progressed.elapsed() >= BUSY_HEDGE_DELAY;
                     continue;
                 }
             };
@@ -218,6 +234,7 @@ impl Fetcher {
             if let Some(sender) = lock(transfer).sender.take() {
                 let moves_on = sender == at && matches!(leads, Ok(true)) && self.should_skip_leader();
                 self.last.store(sender + usize::from(moves_on), Ordering::Relaxed);
+                begun = Instant::now();
             }
             match leads {
                 _ if lock(transfer).wanted.is_empty() => {
@@ -244,6 +261,10 @@ impl Fetcher {
         denial.or(failure.map(unavailable)).map_or_else(|| Ok(std::mem::take(&mut lock(transfer).found)), Err)
     }
 
+    fn frames_of(&self, node: &str) -> Arc<AtomicUsize> {
+        lock(&self.frames).entry(node.to_owned()).or_default().clone()
+    }
+
     fn is_denial(&self, error: &Error) -> bool {
         self.is_client && matches!(error.code(), Code::RoleMissing | Code::Unauthenticated)
     }
@@ -257,32 +278,64 @@ impl Fetcher {
         is_due
     }
 
-    /// Returns whether the node is the leader.
-    async fn fetch_from(&self, node: &str, at: usize, transfer: &Mutex<Transfer>) -> Result<bool, Error> {
-        let silent = |_| Error::new(Code::Unreachable, format!("{node} is not responding"));
-        let failed = |status| annals_wire::from_status(&status);
-        let mut client =
-            SegmentServiceClient::new(self.connections.to(node)?).max_decoding_message_size(MESSAGE_BYTES);
-        let hashes: Vec<_> = lock(transfer).wanted.iter().map(|name| Bytes::copy_from_slice(name)).collect();
-        let last = hashes.last().cloned();
-        let is_last = |hash: &Bytes| last.as_ref() == Some(hash);
+    fn request(&self, hashes: Vec<Bytes>) -> Result<tonic::Request<v1::FetchRequest>, Error> {
         let mut request = tonic::Request::new(v1::FetchRequest { hashes, names_only: false });
         if let Some(bearer) = &self.bearer {
             bearer.attach(request.metadata_mut())?;
         }
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, client.fetch(request)).await;
-        let (metadata, mut segments, _) = answer.map_err(silent)?.map_err(failed)?.into_parts();
-        while let Some(segment) = tokio::time::timeout(SEGMENT_TIMEOUT, segments.message())
+        Ok(request)
+    }
+
+    /// Sends an empty request at every [`SIGNAL_INTERVAL`]. Returns only if it cannot make one.
+    async fn signal(&self, node: &str) -> Error {
+        loop {
+            tokio::time::sleep(SIGNAL_INTERVAL).await;
+            match self.connections.to(node).and_then(|channel| Ok((channel, self.request(Vec::new())?))) {
+                Ok((channel, request)) => {
+                    tokio::spawn(async move { drop(SegmentServiceClient::new(channel).fetch(request).await) })
+                }
+                Err(error) => return error,
+            };
+        }
+    }
+
+    /// Returns whether the node is the leader.
+    async fn fetch_from(
+        &self,
+        node: &str,
+        at: usize,
+        transfer: &Arc<Mutex<Transfer>>,
+    ) -> Result<bool, Error> {
+        let silent = || Error::new(Code::Unreachable, format!("{node} is not responding"));
+        let failed = |status| annals_wire::from_status(&status);
+        let of_node = self.frames_of(node);
+        let of_request = Arc::new(AtomicUsize::new(0));
+        let (counts, progressing) = ([of_node.clone(), of_request.clone()], transfer.clone());
+        let on_frame = move |frame| {
+            counts.iter().for_each(|count| _ = count.fetch_add(1, Ordering::Relaxed));
+            lock(&progressing).progressed = Instant::now();
+            frame
+        };
+        let channel =
+            self.connections.to(node)?.map_response(move |response: http::Response<tonic::body::Body>| {
+                response.map(|body| body.map_frame(on_frame))
+            });
+        let mut client = SegmentServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
+        let hashes: Vec<_> = lock(transfer).wanted.iter().map(|name| Bytes::copy_from_slice(name)).collect();
+        let last = hashes.last().cloned();
+        let is_last = |hash: &Bytes| last.as_ref() == Some(hash);
+        let response = unless_silent(&of_node, RESPONSE_TIMEOUT, client.fetch(self.request(hashes)?)).await;
+        let (metadata, mut segments, _) = response.ok_or_else(silent)?.map_err(failed)?.into_parts();
+        while let Some(segment) = unless_silent(&of_request, DATA_TIMEOUT, segments.message())
             .await
-            .map_err(silent)?
+            .ok_or_else(silent)?
             .map_err(failed)?
         {
             let name = *blake3::hash(&segment.data).as_bytes();
             let mut transfer = lock(transfer);
             if !segment.missing && segment.hash == name[..] && transfer.wanted.remove(&name) {
                 transfer.found.push((name, segment.data));
-                self.received.fetch_add(1, Ordering::Relaxed);
-                (transfer.progressed, transfer.sender) = (Instant::now(), Some(at));
+                transfer.sender = Some(at);
             }
             // Another node has sent the rest. A complete response is read to its end, so that the call succeeds.
             if transfer.wanted.is_empty() && !is_last(&segment.hash) {
@@ -293,6 +346,42 @@ impl Fetcher {
     }
 }
 
-fn lock(transfer: &Mutex<Transfer>) -> MutexGuard<'_, Transfer> {
-    transfer.lock().unwrap_or_else(PoisonError::into_inner)
+/// Waits for `step`, unless a whole `timeout` passes in which `frames` does not grow.
+async fn unless_silent<T>(
+    frames: &AtomicUsize,
+    timeout: Duration,
+    step: impl Future<Output = T>,
+) -> Option<T> {
+    let mut step = pin!(step);
+    loop {
+        let before = frames.load(Ordering::Relaxed);
+        match tokio::time::timeout(timeout, &mut step).await {
+            Err(_) if frames.load(Ordering::Relaxed) != before => {}
+            outcome => return outcome.ok(),
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_silence_times_out() {
+        let frames = AtomicUsize::new(0);
+        let trickle = async {
+            for _ in 0..100 {
+                sleep(DATA_TIMEOUT / 2).await;
+                frames.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        assert!(unless_silent(&frames, DATA_TIMEOUT, trickle).await.is_some());
+        assert!(unless_silent(&frames, DATA_TIMEOUT, sleep(2 * DATA_TIMEOUT)).await.is_none());
+    }
 }

@@ -1,4 +1,4 @@
-//! Keeps a task that wakes itself on its thread.
+//! Keeps a task that wakes itself on its thread, and spares a busy task from polling what has not woken it.
 //!
 //! An HTTP/2 task often wakes itself, for example when it is granted the send capacity that it has just requested. Tokio
 //! takes that for a yield and wakes a second worker, which then receives the next request with cold CPU caches.
@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::AcqRel;
 use std::task::{Context, Poll, Wake, Waker};
 
+use futures_util::Stream;
 use futures_util::task::AtomicWaker;
 
 /// The number of polls after which a task yields after all.
@@ -26,6 +27,17 @@ pin_project_lite::pin_project! {
     pub(crate) struct Repolled<F> {
         #[pin]
         future: F,
+        signal: Arc<Signal>,
+        // It wakes `signal`.
+        waker: Waker,
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// A future or a stream that, once it is pending, is polled only after it has been woken itself.
+    pub struct OnWake<T> {
+        #[pin]
+        inner: T,
         signal: Arc<Signal>,
         // It wakes `signal`.
         waker: Waker,
@@ -69,6 +81,47 @@ impl<F: Future> Future for Repolled<F> {
     }
 }
 
+impl<T> OnWake<T> {
+    /// Wraps `inner`.
+    pub fn new(inner: T) -> Self {
+        let signal = Arc::new(Signal { state: WOKEN.into(), task: AtomicWaker::new() });
+        Self { inner, waker: signal.clone().into(), signal }
+    }
+
+    fn poll_with<R>(
+        self: Pin<&mut Self>,
+        task: &Context<'_>,
+        poll: impl FnOnce(Pin<&mut T>, &mut Context<'_>) -> Poll<R>,
+    ) -> Poll<R> {
+        let this = self.project();
+        this.signal.task.register(task.waker());
+        if this.signal.state.swap(0, AcqRel) == 0 {
+            return Poll::Pending;
+        }
+        let polled = poll(this.inner, &mut Context::from_waker(this.waker));
+        if polled.is_ready() {
+            this.signal.state.swap(WOKEN, AcqRel);
+        }
+        polled
+    }
+}
+
+impl<F: Future> Future for OnWake<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<F::Output> {
+        self.poll_with(task, F::poll)
+    }
+}
+
+impl<S: Stream> Stream for OnWake<S> {
+    type Item = S::Item;
+
+    fn poll_next(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<S::Item>> {
+        self.poll_with(task, S::poll_next)
+    }
+}
+
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
@@ -107,13 +160,29 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_pending_stream_is_polled_again_only_after_its_own_wakeup() {
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let (task, polls) = (Arc::new(Signal::default()), std::cell::Cell::new(0));
+        let mut stream = pin!(OnWake::new(futures_util::stream::poll_fn(|context| {
+            polls.set(polls.get() + 1);
+            receiver.poll_recv(context)
+        })));
+        let mut next = || stream.as_mut().poll_next(&mut Context::from_waker(&task.clone().into()));
+        assert_eq!(([next(), next()], polls.get()), ([Poll::Pending; 2], 1));
+        [1, 2].into_iter().for_each(|number| sender.send(number).unwrap());
+        assert_eq!(task.state.swap(0, AcqRel), WOKEN);
+        assert_eq!([next(), next(), next()], [Poll::Ready(Some(1)), Poll::Ready(Some(2)), Poll::Pending]);
+        assert_eq!((next(), polls.get()), (Poll::Pending, 4));
+    }
+
     #[tokio::test]
     async fn no_wakeup_from_another_thread_is_lost() {
         let (sender, mut receiver) = mpsc::channel(1);
         std::thread::spawn(move || (0..20_000).for_each(|number| sender.blocking_send(number).unwrap()));
         Repolled::new(async {
             for number in 0..20_000 {
-                assert_eq!(receiver.recv().await, Some(number));
+                assert_eq!(OnWake::new(receiver.recv()).await, Some(number));
             }
         })
         .await;

@@ -11,8 +11,9 @@ use annals_edn::{Code, Error};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
-/// An idle thread exits after this time.
-const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(60);
+/// An idle thread exits after this time. tokio uses its threads in turn, and the allocator keeps several MiB for each. With
+/// a long time, a few calls per second would keep the hundreds of threads that one stall of the store has started.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// The threads that a server needs in addition to one per core: for Raft, its log, indexing, segments, output and
 /// blocking work.

@@ -20,9 +20,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, Either};
-use futures_util::stream::FuturesUnordered;
 use http::header::UPGRADE;
 use http::{Extensions, Request, Response, Version};
 use hyper::body::Incoming;
@@ -45,7 +43,7 @@ use crate::auth::identity::Principal;
 use crate::auth::routes::MULTIPLEX_PATH;
 use crate::client::balancing::BALANCED_HEADER;
 use crate::front_end::Listener;
-use crate::process::repoll::{Executor, Repolled};
+use crate::process::repoll::{Executor, OnWake, Repolled};
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
@@ -75,15 +73,19 @@ macro_rules! until_end {
         let mut connection = std::pin::pin!($connection);
         let drain = drain_begins($shared.readiness.draining());
         let mut age = std::pin::pin!(old_age($shared.limits.connection_age));
-        // In a set, it is polled only when it is woken itself, and not for every frame.
-        let mut renewal = FuturesUnordered::from_iter([renewal::due(&$shared, &$usage)]);
         let is_old = tokio::select! {
+            biased;
+            is_old = OnWake::new(async {
+                tokio::select! {
+                    () = $shared.stop.cancelled() => None,
+                    () = age.as_mut() => Some(true),
+                    _ = renewal::due(&$shared, &$usage) => Some(false),
+                    () = drain => Some(false),
+                }
+            }) => is_old,
             result = connection.as_mut() => return result,
-            () = $shared.stop.cancelled() => return Ok(()),
-            () = age.as_mut() => true,
-            _ = renewal.next() => false,
-            () = drain => false,
         };
+        let Some(is_old) = is_old else { return Ok(()) };
         if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
             return result;
         }
@@ -115,7 +117,7 @@ struct Established {
 pub(super) async fn run(stream: TcpStream, peer: SocketAddr, port: Port, slot: Slot, shared: Arc<Shared>) {
     tokio::select! {
         () = establish_and_serve(stream, peer, port, &slot, shared) => {}
-        () = slot.closed() => {}
+        () = OnWake::new(slot.closed()) => {}
     }
 }
 
@@ -234,8 +236,8 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
     };
     let result = tokio::select! {
         result = connection => result,
-        () = monitor.run() => Ok(()),
-        () = usage.not_reading(stall_timeout) => return usage.close(Reason::NotReading),
+        () = OnWake::new(monitor.run()) => Ok(()),
+        () = OnWake::new(usage.not_reading(stall_timeout)) => return usage.close(Reason::NotReading),
     };
     if let Err(error) = result {
         tracing::debug!(%peer, %error, "connection ended");

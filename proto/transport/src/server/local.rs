@@ -15,6 +15,7 @@ use crate::auth::identity::Principal;
 use crate::auth::permit::Permit;
 use crate::auth::routes::{self, Route};
 use crate::auth::{supported_version, user_agent};
+use crate::client::local_feed::LocalFeed;
 use crate::context::RequestContext;
 use crate::tls::TlsIdentity;
 
@@ -23,6 +24,7 @@ pub struct LocalTransactions {
     sender: Mutex<Sender>,
     route: &'static Route,
     transact: Transact,
+    feed: Option<LocalFeed>,
 }
 
 type Transacting<A> = BoxFuture<'static, Result<A, Status>>;
@@ -55,7 +57,7 @@ impl LocalTransactions {
             let service = service.clone();
             Box::pin(async move { service.transact(request).await.map(Response::into_inner) })
         });
-        Ok(Self { sender: Mutex::new(sender), route, transact })
+        Ok(Self { sender: Mutex::new(sender), route, transact, feed: None })
     }
 
     /// Commits a transaction, as part of the current trace.
@@ -77,6 +79,18 @@ impl LocalTransactions {
         call.0 = None;
         outcome
     }
+}
+
+/// Adds the feed of the same transactor.
+#[must_use]
+pub fn with_local_feed(transactions: LocalTransactions, feed: LocalFeed) -> LocalTransactions {
+    LocalTransactions { feed: Some(feed), ..transactions }
+}
+
+/// The feed that [`with_local_feed`] has added.
+#[must_use]
+pub fn local_feed_of(transactions: &LocalTransactions) -> Option<LocalFeed> {
+    transactions.feed.clone()
 }
 
 impl Drop for Detachable {

@@ -237,3 +237,14 @@ async fn large_requests_get_a_share_of_the_buffers_and_then_a_retry_delay() {
     drop(raw);
     stand.metric_when(BUFFERS, |bytes| bytes == 0).await;
 }
+
+/// Google's load balancers send these.
+#[tokio::test]
+async fn an_empty_frame_after_each_request_body_is_not_a_flood() {
+    let stand = Stand::with_limits(Limits::clients()).await;
+    let mut proxy = Raw::open(&stand, &connector(&stand, "proxy"), WINDOW).await;
+    for call in 0..150 {
+        proxy.call_with_empty_frame("Pull", &pattern("x")).await;
+        assert!(proxy.ping().await, "closed after call {call}");
+    }
+}

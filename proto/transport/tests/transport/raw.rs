@@ -41,6 +41,11 @@ pub(crate) async fn closed(stream: &mut (impl AsyncRead + Unpin)) {
     let _ = tokio::time::timeout(TIMEOUT, tokio::io::copy(stream, &mut sink)).await.expect("closed in time");
 }
 
+fn prefixed(request: &impl Message) -> Vec<u8> {
+    let message = request.encode_to_vec();
+    [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat()
+}
+
 impl Raw {
     /// Completes only the TLS handshake.
     pub(crate) async fn without_preface(stand: &Stand, connector: &TlsConnector) -> Self {
@@ -80,10 +85,17 @@ impl Raw {
 
     /// Sends a whole request, and returns its stream.
     pub(crate) async fn call(&mut self, method: &str, request: &impl Message) -> u32 {
-        let (stream, message) = (self.begin(method).await, request.encode_to_vec());
-        let prefixed = [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat();
-        self.frame(DATA, END_STREAM, stream, &prefixed).await;
+        let stream = self.begin(method).await;
+        self.frame(DATA, END_STREAM, stream, &prefixed(request)).await;
         stream
+    }
+
+    /// As [`Raw::call`], with an empty DATA frame between the message and the end of the stream.
+    pub(crate) async fn call_with_empty_frame(&mut self, method: &str, request: &impl Message) {
+        let stream = self.begin(method).await;
+        self.frame(DATA, 0, stream, &prefixed(request)).await;
+        self.frame(DATA, 0, stream, &[]).await;
+        self.frame(DATA, END_STREAM, stream, &[]).await;
     }
 
     /// Announces a message of `length` bytes without sending it.

@@ -1,25 +1,33 @@
 //! Encodes datoms as a chunk with the columns e, a, v, tx and added, where a is the attribute's ident.
 
-use std::collections::BTreeMap;
-
 use annals_db::bootstrap::attr;
 use annals_db::{AttrId, Column, DatomRef, EntityId, T, TxBody, ValueRef};
 
-use super::column::{column_in_format, text_column};
+use super::column::column_in_format;
 use crate::v1;
 use crate::v1::TextKind;
 use crate::v1::column::Kind;
+
+/// What the chunk of a transaction has room for at first.
+const USUAL_ATTRIBUTES: usize = 32;
+const USUAL_IDENT_BYTES: usize = 20;
 
 /// Encodes the datoms of a transaction. The first is its `:db/txInstant`, which is stored in the transaction table
 /// instead of the body. `ident` is called once per attribute to get its name.
 #[must_use]
 pub fn datoms_of(body: &TxBody, ident: impl Fn(AttrId) -> String) -> v1::Chunk {
+    datoms_with_idents(body, |a, idents| idents.push_str(&ident(a)))
+}
+
+/// Like [`datoms_of`], with a function that appends the name of an attribute to a string.
+#[must_use]
+pub fn datoms_with_idents(body: &TxBody, ident: impl Fn(AttrId, &mut String)) -> v1::Chunk {
     let (e, v) = (EntityId::of_tx(body.t), ValueRef::Instant(body.instant));
     let instant = DatomRef { e, a: attr::TX_INSTANT, v, t: body.t, added: true };
     let mut chunk = DatomChunk::new();
     chunk.reserve(body.datoms.len() + 1);
-    chunk.push(instant, |_| "db/txInstant".to_owned());
-    body.datoms.iter().for_each(|datom| chunk.push(datom.as_ref(), &ident));
+    chunk.push_with(instant, |_, idents| idents.push_str("db/txInstant"));
+    body.datoms.iter().for_each(|datom| chunk.push_with(datom.as_ref(), &ident));
     chunk.finish()
 }
 
@@ -31,8 +39,11 @@ pub struct DatomChunk {
     t: Vec<i64>,
     e: Vec<u64>,
     a: Vec<u32>,
-    idents: Vec<String>,
-    codes: BTreeMap<AttrId, u32>,
+    /// The names of the attributes by their codes, concatenated.
+    idents: String,
+    ident_lengths: Vec<u32>,
+    /// Sorted by attribute.
+    codes: Vec<(AttrId, u32)>,
     v: Option<Column>,
     tx: Vec<u64>,
     added: Vec<bool>,
@@ -63,17 +74,27 @@ impl DatomChunk {
         self.a.reserve(rows);
         self.tx.reserve(rows);
         self.added.reserve(rows);
+        let attributes = rows.min(USUAL_ATTRIBUTES);
+        self.codes.reserve(attributes);
+        self.ident_lengths.reserve(attributes);
+        self.idents.reserve(attributes * USUAL_IDENT_BYTES);
     }
 
     /// Appends a datom. `ident` is called to get the name of its attribute if the chunk does not have it yet.
     pub fn push(&mut self, datom: DatomRef<'_>, ident: impl FnOnce(AttrId) -> String) {
+        self.push_with(datom, |a, idents| idents.push_str(&ident(a)));
+    }
+
+    fn push_with(&mut self, datom: DatomRef<'_>, ident: impl FnOnce(AttrId, &mut String)) {
         self.e.push(datom.e.0);
-        let idents = &mut self.idents;
-        let code = *self.codes.entry(datom.a).or_insert_with(|| {
-            idents.push(ident(datom.a));
-            idents.len() as u32 - 1
+        let at = self.codes.binary_search_by_key(&datom.a, |(a, _)| *a).unwrap_or_else(|at| {
+            let start = self.idents.len();
+            ident(datom.a, &mut self.idents);
+            self.codes.insert(at, (datom.a, self.ident_lengths.len() as u32));
+            self.ident_lengths.push((self.idents.len() - start) as u32);
+            at
         });
-        self.a.push(code);
+        self.a.push(self.codes[at].1);
         self.v.get_or_insert_with(|| Column::of(datom.v.value_type())).push(datom.v);
         let T(t) = datom.t;
         if self.with_t {
@@ -109,7 +130,11 @@ impl DatomChunk {
             std::mem::replace(self, Self { with_t: self.with_t, format: self.format, ..Self::default() });
         let rows = done.e.len();
         let values = done.v.unwrap_or(Column::Mixed(Vec::new()));
-        let entries = text_column(TextKind::Keyword, done.idents.iter().map(String::as_bytes));
+        let entries = v1::TextColumn {
+            kind: TextKind::Keyword.into(),
+            data: done.idents.into(),
+            lengths: done.ident_lengths,
+        };
         let column = |kind| v1::Column { kind: Some(kind) };
         let mut columns = Vec::with_capacity(6);
         if done.with_t {

@@ -477,7 +477,13 @@ enum Key {
 
 impl Key {
     fn of(form: &Edn) -> Key {
-        let Some(name) = name(form) else { return Key::Attribute };
+        match &form.node {
+            Node::Keyword(name) => Key::named(name),
+            _ => name(form).map_or(Key::Attribute, |name| Key::named(&name)),
+        }
+    }
+
+    fn named(name: &Keyword) -> Key {
         match name.as_str() {
             "db/id" => Key::Id,
             "db/force-partition" | "db/match-partition" => Key::Partitions,

@@ -9933,6 +9933,22 @@ pub struct LoadResponse {
     #[prost(bool, tag = "3")]
     pub in_bucket: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareHotSegmentsRequest {
+    /// The id of the calling peer server. Unset if the caller is a transactor.
+    #[prost(string, optional, tag = "1")]
+    pub peer_server: ::core::option::Option<::prost::alloc::string::String>,
+    /// Concatenated hashes of 32 bytes each, the hottest first. Only the first 32,768 are used. If empty, the call
+    /// requests them instead.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub hashes: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareHotSegmentsResponse {
+    /// The requested hashes, in the same form: those of the peer servers for a peer server, and otherwise the leader's.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub hashes: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
 pub mod segment_service_client {
@@ -10185,6 +10201,32 @@ pub mod segment_service_client {
                 .insert(GrpcMethod::new("annals.v1.SegmentService", "RenewLeases"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reports the segments that a server reads most, or requests those of the servers of its kind, to warm its cache.
+        /// Requires the role `node`.
+        pub async fn share_hot_segments(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ShareHotSegmentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareHotSegmentsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.SegmentService/ShareHotSegments",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.SegmentService", "ShareHotSegments"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -10260,6 +10302,17 @@ pub mod segment_service_server {
             tonic::Response<super::RenewLeasesResponse>,
             tonic::Status,
         >;
+        /// Reports the segments that a server reads most, or requests those of the servers of its kind, to warm its cache.
+        /// Requires the role `node`.
+        async fn share_hot_segments(
+            &self,
+            request: tonic::Request<super::ShareHotSegmentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareHotSegmentsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Transfers segments and builds indexes.
     #[derive(Debug)]
@@ -10638,6 +10691,52 @@ pub mod segment_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewLeasesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.SegmentService/ShareHotSegments" => {
+                    #[allow(non_camel_case_types)]
+                    struct ShareHotSegmentsSvc<T: SegmentService>(pub Arc<T>);
+                    impl<
+                        T: SegmentService,
+                    > tonic::server::UnaryService<super::ShareHotSegmentsRequest>
+                    for ShareHotSegmentsSvc<T> {
+                        type Response = super::ShareHotSegmentsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ShareHotSegmentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SegmentService>::share_hot_segments(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ShareHotSegmentsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,16 +1,38 @@
 //! Converts the inputs of a query to the types of the attributes that they are used with.
 
+use std::sync::OnceLock;
+
 use annals_db::components::Selection;
 use annals_db::identify::{entid, free_literal, lookup_value, show};
 use annals_db::{EntityId, Range, ValueType};
 use annals_edn::{Code, Edn, Error, Kind, Node};
-use annals_query::ast::{Binding, Clause, Input, Pattern, Term, visit_vars};
+use annals_query::ast::{Binding, Input};
 use annals_query::{Argument, CheckedQuery, Role};
 use annals_wire::db::Untyped;
 use annals_wire::value::without_schema;
 
 use super::uses::{By, Usage, Use, Uses, columns, database, elements};
 use crate::Result;
+
+/// Usages are not counted as memory of their query, so they are kept for only so many inputs, with so many parts each.
+const MAX_KNOWN_INPUTS: usize = 16;
+const MAX_KNOWN_PARTS: usize = 16;
+
+/// For each input of a query, the usage of each of its columns, once that is known not to depend on other arguments.
+pub(crate) struct KnownUsages(Box<[OnceLock<Vec<Usage>>]>);
+
+impl KnownUsages {
+    pub(super) fn new(checked: &CheckedQuery) -> KnownUsages {
+        KnownUsages(checked.query.inputs.iter().take(MAX_KNOWN_INPUTS).map(|_| OnceLock::new()).collect())
+    }
+}
+
+/// Whether `columns` may be kept. A constant can have any size.
+fn is_small(columns: &[Usage]) -> bool {
+    let parts = |usage: &Usage| 1 + usage.uses.len() + usage.patterns.len();
+    columns.iter().all(|usage| usage.constants.is_empty())
+        && columns.iter().map(parts).sum::<usize>() <= MAX_KNOWN_PARTS
+}
 
 /// Converts the values of one argument.
 struct Converter<'a> {
@@ -24,6 +46,7 @@ struct Converter<'a> {
 /// Resolves the untyped values among `arguments`, and converts all values of those at the indexes `structured`.
 pub(crate) fn convert(
     checked: &CheckedQuery,
+    known: &KnownUsages,
     arguments: &mut [Argument],
     structured: &[usize],
 ) -> Result<()> {
@@ -33,14 +56,28 @@ pub(crate) fn convert(
         if !matches!(&arguments[at], Argument::Form(form) if is_structured || Untyped::are_in(form)) {
             continue;
         }
-        if is_plain_key(checked, arguments, at) {
+        if matches!(&arguments[at], Argument::Form(form) if form.is_nil()) {
             continue;
         }
-        let uses = uses.get_or_insert_with(|| Uses::of(checked, arguments));
+        let (kept, mut analyzed) = (known.0.get(at), None);
+        if kept.and_then(OnceLock::get).is_none() {
+            let uses = uses.get_or_insert_with(|| Uses::of(checked, arguments));
+            analyzed = usages(uses, at, input);
+            if let Some(kept) = kept.filter(|_| !uses.depend_on_values)
+                && let Some(columns) = analyzed.take_if(|columns| is_small(columns))
+            {
+                kept.get_or_init(|| columns);
+            }
+        }
+        let columns = kept.and_then(OnceLock::get).or(analyzed.as_ref());
         let Argument::Form(form) = &mut arguments[at] else { continue };
         let mut form = std::mem::replace(form, Edn::nil());
         let is_single = matches!(input, Input::Binding(Binding::Scalar(_), _));
-        let converted = Converter { arguments, is_structured, is_single }.input(uses, (at, input), &mut form);
+        let converted = Converter { arguments, is_structured, is_single }.input(
+            input,
+            columns.map(Vec::as_slice),
+            &mut form,
+        );
         converted.map_err(|error| error.at(form.span))?;
         // What the binding did not reach, such as the entries of a map.
         without_schema(&mut form);
@@ -66,50 +103,23 @@ fn check_ids(checked: &CheckedQuery, arguments: &[Argument]) -> Result<()> {
     Ok(())
 }
 
-/// Whether argument `at` is a scalar that only patterns use, as the value of attributes of its own type. That is the usual
-/// input of a point read, which would spend much of its time on [`Uses`].
-fn is_plain_key(checked: &CheckedQuery, arguments: &[Argument], at: usize) -> bool {
-    let query = &checked.query;
-    let (Input::Binding(Binding::Scalar(var), _), Argument::Form(form)) = (&query.inputs[at], &arguments[at])
-    else {
-        return false;
+/// The usage of each column of input number `at`; `None` if its columns are not known.
+fn usages(uses: &mut Uses, at: usize, input: &Input) -> Option<Vec<Usage>> {
+    let vars = match (input, &uses.relations.iter().filter(|(input, _)| *input == at).collect::<Vec<_>>()[..])
+    {
+        (Input::Binding(binding, _), _) => columns(binding, 0),
+        // With several patterns, a column can hold values of different attributes.
+        (_, [(_, columns)]) => columns.clone(),
+        _ => return None,
     };
-    let ty = match form.node {
-        Node::Long(_) => ValueType::Long,
-        Node::Str(_) => ValueType::String,
-        Node::Uuid(_) => ValueType::Uuid,
-        _ => return false,
-    };
-    // In some patterns, the checker has replaced the variable with its resolved form.
-    let resolved = checked.given.iter().find(|given| given.given == *var).map(|given| given.resolved);
-    let is_input = |used| used == *var || Some(used) == resolved;
-    let has_type = |pattern: &Pattern| {
-        let (Term::Const(name), Term::Var(value)) = (pattern.a(), pattern.v()) else { return None };
-        let db = database(arguments, Some(query.sources.get(usize::from(pattern.source.0))?.input))?;
-        let attribute = db.schema().attribute_of(query.constant(name).as_keyword()?)?;
-        (is_input(value) && attribute.value_type == Some(ty)).then_some(())
-    };
-    let (mut uses, mut typed) = (0, 0);
-    for clause in &query.clauses {
-        visit_vars(clause, &mut |used| uses += usize::from(is_input(used)));
-        typed += usize::from(matches!(clause, Clause::Pattern(pattern) if has_type(pattern).is_some()));
-    }
-    typed > 0 && uses == typed
+    Some(vars.into_iter().map(|var| var.map_or_else(Usage::default, |var| uses.of_var(var))).collect())
 }
 
 impl Converter<'_> {
-    fn input(&self, uses: &mut Uses, (at, input): (usize, &Input), form: &mut Edn) -> Result<()> {
-        let vars =
-            match (input, &uses.relations.iter().filter(|(input, _)| *input == at).collect::<Vec<_>>()[..]) {
-                (Input::Binding(binding, _), _) => columns(binding, 0),
-                // With several patterns, a column can hold values of different attributes.
-                (_, [(_, columns)]) => columns.clone(),
-                _ => return self.value(&Usage::default(), form),
-            };
-        let columns: Vec<Usage> =
-            vars.into_iter().map(|var| var.map_or_else(Usage::default, |var| uses.of_var(var))).collect();
+    fn input(&self, input: &Input, columns: Option<&[Usage]>, form: &mut Edn) -> Result<()> {
+        let Some(columns) = columns else { return self.value(&Usage::default(), form) };
         let row =
-            |row: &mut Edn| items(row).zip(&columns).try_for_each(|(item, usage)| self.value(usage, item));
+            |row: &mut Edn| items(row).zip(columns).try_for_each(|(item, usage)| self.value(usage, item));
         match input {
             Input::Binding(Binding::Blank | Binding::Scalar(_), _) => self.value(&columns[0], form),
             Input::Binding(Binding::Collection(_), _) => {
@@ -276,5 +286,31 @@ fn items(form: &mut Edn) -> impl Iterator<Item = &mut Edn> {
     match &mut form.node {
         Node::Vector(items) | Node::List(items) | Node::Set(items) => items.iter_mut(),
         _ => [].iter_mut(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_edn::read_one;
+    use annals_query::Prepared;
+
+    use super::*;
+
+    /// The number of inputs whose usage is kept after a run of a query with `inputs` inputs and `clause`.
+    fn kept(inputs: usize, clause: &str) -> usize {
+        let names: Vec<_> = (0..inputs).map(|n| format!("?a{n}")).collect();
+        let query = read_one(&format!("[:find ?a0 :in {} :where {clause}]", names.join(" "))).unwrap();
+        let mut arguments: Vec<_> = (0..inputs).map(|_| Argument::Form(Edn::long(1))).collect();
+        let prepared = Prepared::new(&query, &arguments).unwrap();
+        let known = KnownUsages::new(prepared.checked());
+        convert(prepared.checked(), &known, &mut arguments, &Vec::from_iter(0..inputs)).unwrap();
+        known.0.iter().filter(|usage| usage.get().is_some()).count()
+    }
+
+    #[test]
+    fn the_kept_usages_are_few_and_hold_no_constants() {
+        assert_eq!(kept(2, "[(inc ?a0) ?b]"), 2);
+        assert_eq!(kept(2, "[(not= ?a0 [[1 2 3]])]"), 1);
+        assert_eq!(kept(30, "[(inc ?a0) ?b]"), MAX_KNOWN_INPUTS);
     }
 }

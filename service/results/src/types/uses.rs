@@ -67,6 +67,8 @@ pub(super) struct Uses {
     tuples: Vec<(usize, Vec<Option<usize>>)>,
     /// The patterns on relations: the index of the argument, and the variable of each column.
     pub(super) relations: Vec<(usize, Vec<Option<usize>>)>,
+    /// Whether an argument may name an attribute.
+    pub(super) depend_on_values: bool,
 }
 
 /// Only so many tuples, variable attributes and chained comparisons are typed, because each takes a pass over all uses.
@@ -97,6 +99,7 @@ impl Uses {
                 uses.unite(result, default);
             }
         }
+        uses.depend_on_values = !uses.dynamic.is_empty();
         for ([value, attribute], source) in std::mem::take(&mut uses.dynamic).into_iter().take(MAX_DERIVED) {
             let mut names = uses.of_var(attribute).constants;
             for (input, argument) in checked.query.inputs.iter().zip(arguments) {

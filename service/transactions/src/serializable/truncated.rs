@@ -149,4 +149,8 @@ impl Functions for PatchRecorder<'_> {
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn, Error> {
         self.functions.ask(name, function, call)
     }
+
+    fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
+        self.functions.ahead(run);
+    }
 }

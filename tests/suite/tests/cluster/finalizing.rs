@@ -6,7 +6,7 @@ use annals_client::{Bearer, Client, Code, Profile};
 use annals_edn::Error;
 use annals_peer::{Peer, Selection};
 use annals_store::Store;
-use annals_suite::harness::{Folder, Signal, accept, eventually, files, signal, wait_until};
+use annals_suite::harness::{Folder, Signal, accept, errors, eventually, files, signal, wait_until};
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::{from_status, v1};
@@ -153,4 +153,18 @@ async fn an_embedded_peer_of_some_databases_follows_the_rules() {
     folder.client().update_access(vec![Change::TokenSecret(vec![7; 32].into())]).await.expect("a rotation");
     wait_until("the peer has the new secret", || peer.access().token_secret() == Some([7; 32]));
     peer.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn levels_of_transaction_ids_are_restored_only_once_the_cluster_is_finalized() {
+    let folder = Folder::empty();
+    copy(&home().join("format-10/stopped"), folder.path()).expect("the frozen data is there");
+    let (_dev, backup) = (folder.dev(&[]), folder.file("backup"));
+    copy(&home().join("id-levels"), &PathBuf::from(&backup)).expect("the frozen backup is there");
+    let restore = ["restore", &backup, "orders"];
+    assert!(errors(&folder.output(&restore)).contains(Code::ClusterVersion.as_str()));
+    folder.client().finalize_upgrade().await.expect("every process supports it");
+    folder.ok(&restore);
+    let count = "[:find (count ?id) . :where [_ :annals.tx/id ?id]]";
+    assert_eq!(folder.ok(&["query", "orders", count]).trim(), "172");
 }

@@ -21,9 +21,12 @@ fn the_guides_show_what_is_printed() {
     assert_eq!(output_of("annals db create notes", &folder), "");
     // In the order of the README. The tests of the HTTP API run its page.
     let guides = [
+        "../README.md",
         "tutorial.md",
+        "data-modelling.md",
         "from-sql.md",
         "query.md",
+        "reports.md",
         "query-functions.md",
         "pitfalls.md",
         "history.md",

@@ -21,6 +21,9 @@ const FIRST: &str = "[:find ?n . :where [?r :row/id 1] [?r :row/n ?n]]";
 const SECOND: &str = "[:find ?n . :where [?r :row/id 2] [?r :row/n ?n]]";
 const ALL: &str = "[:find [?n ...] :where [_ :row/n ?n]]";
 const LARGE: &str = "[:find [?n ...] :where [_ :row/n ?n] [(>= ?n 30)]]";
+const NEXT_OF_FIRST: &str = "[:find ?to :where [?r :row/id 1] (optional [?r :row/next ?x] [?x :row/id ?to])]";
+const RANK_OF_SECOND: &str = "[:find ?rank . :where [?r :row/id ?id] [?r :row/n ?n] [(over (rank) :order-by ?n :desc) ?rank] [(= ?id 2)]]";
+const LINK: &str = "[{:row/id 1 :row/next [:row/id 2]}]";
 const SET_FIRST: &str = "[{:row/id 1 :row/n 11}]";
 const SET_SECOND: &str = "[{:row/id 2 :row/n 21}]";
 const SET_BOTH: &str = "[{:row/id 1 :row/n 12} {:row/id 2 :row/n 22}]";
@@ -95,6 +98,11 @@ const INTERLEAVINGS: &[(&str, &[Step<'_>], &str, &str)] = &[
     ("disjoint-keys", &[Reads(FIRST, "10"), Commits(SET_SECOND), Commits(INSERT), Writes(SET_FIRST)],
         "ok", "[11 21 30]"),
     ("disjoint-range", &[Reads(LARGE, "[]"), Commits(SET_SECOND), Writes(INSERT)], "ok", "[10 21 30]"),
+    ("nil-that-appears", &[Reads(NEXT_OF_FIRST, "#{[nil]}"), Commits(LINK), Writes(INSERT)], "data", "[10 20]"),
+    ("nil-that-stays", &[Reads(NEXT_OF_FIRST, "#{[nil]}"), Commits(INSERT), Writes(LINK), Reads(NEXT_OF_FIRST, "#{[2]}")],
+        "ok", "[10 20 30]"),
+    ("window-phantom", &[Reads(RANK_OF_SECOND, "1"), Commits(INSERT), Writes(SET_FIRST)], "data", "[10 20 30]"),
+    ("window-of-own-write", &[Writes(INSERT), Reads(RANK_OF_SECOND, "2")], "ok", "[10 20 30]"),
     ("upsert-that-was-read", &[Writes("[{:row/id 3}]"), Reads(FIRST, "10"), Commits(INSERT)], "data", "[10 20 30]"),
     ("rename", &[Reads(FIRST, "10"), Commits("[[:db/add :row/next :db/ident :row/link]]"), Writes(INSERT)],
         "schema", "[10 20]"),

@@ -6,7 +6,7 @@ mod key_columns;
 mod key_model;
 mod postgres;
 mod random;
-mod source;
+pub(crate) mod source;
 mod sqlite;
 
 use std::time::Duration;

@@ -4,6 +4,7 @@ use annals_client::{Client, Edn, Read, Row, Walk};
 use annals_suite::harness::Folder;
 use annals_wire::v1;
 use annals_wire::v1::next_request::Request as Asked;
+use annals_wire::v1::value::Kind;
 
 use crate::load::{self, DATABASE, ITEMS};
 use crate::messages::{at_least, history};
@@ -155,6 +156,43 @@ async fn every_read_ends_its_chunks_at_multiples_of_chunk_rows() {
         same(&by_rows(&peers, &request, [7, 450], 0, None).await, &whole);
         same(&by_rows(&peers[..1], &request, [450, 7], 5, Some(600)).await, &whole[5..605]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reports_resume_at_either_peer() {
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
+    let (t, peers) = (load::fill(&client, 3000).await, peers(&folder));
+    for clauses in [
+        "(optional [?e :item/n ?x] [(even? ?x)])",
+        "(optional [?e :item/n ?x] [(even? ?x)]) :order-by ?x :desc :nil-first",
+        "[(mod ?n 7) ?part] [(over (lag ?n) :partition-by ?part :order-by ?n) ?x] :order-by ?x",
+        r#"[(date-add #inst "2026" ?n :day "Europe/Berlin") ?x]"#,
+    ] {
+        let query = format!("[:find ?x ?n :where [?e :item/n ?n] {clauses}]");
+        let request = Asked::Query(v1::QueryRequest { query, ..request(t) });
+        let whole = by_rows(&peers[..1], &request, [0, 0], 0, None).await;
+        assert_eq!(whole.len(), 3000, "{clauses}");
+        same(&by_rows(&peers, &request, [7, 450], 0, None).await, &whole);
+    }
+}
+
+#[tokio::test]
+async fn a_value_has_the_same_type_next_to_nil() {
+    let (folder, client) = load::serve(&[]).await;
+    let query = "[:find ?n ?x ?pair :order-by ?n
+                  :where [?e :item/n ?n] (optional [?x :item/n ?n] [(even? ?n)] [(tuple ?n 1) ?pair])]";
+    let request = v1::QueryRequest { query: query.to_owned(), ..request(load::fill(&client, 2).await) };
+    let next = v1::NextRequest { request: Some(Asked::Query(request)) };
+    let chunk = peers(&folder)[0].clone().next(next).await.expect("a result").into_inner().chunk;
+    let kinds = |column: &v1::Column| match &column.kind {
+        Some(v1::column::Kind::Values(list)) => {
+            Vec::from_iter(list.values.iter().flat_map(|it| it.kind.clone()))
+        }
+        other => panic!("{other:?}"),
+    };
+    let columns = chunk.expect("a chunk").columns;
+    assert!(matches!(kinds(&columns[1])[..], [Kind::RefValue(_), Kind::NilValue(_)]), "{columns:?}");
+    assert!(matches!(kinds(&columns[2])[..], [Kind::TupleValue(_), Kind::NilValue(_)]), "{columns:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

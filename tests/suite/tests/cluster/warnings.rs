@@ -101,6 +101,23 @@ async fn only_the_default_limit_of_a_returned_row_gets_a_warning() {
 }
 
 #[tokio::test]
+async fn a_wildcard_warns_in_the_order_of_the_attributes() {
+    let received = Received::default();
+    let client = &received.client(&store().await);
+    let tags = "[{:db/ident :list/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]";
+    client.transact(MAIL, tags).await.expect("an attribute");
+    let (tags, rules) = (Edn::vector((0..1001).map(Edn::long).collect()), r#"{:db/doc "rule"}"#.repeat(1001));
+    let list = format!(r#"[{{:list/name "news" :list/tags {tags} :list/rules [{rules}]}}]"#);
+    client.transact(MAIL, &list).await.expect("more values");
+    pull(client, "[*]", NEWS).await.expect("a result");
+    let warnings = received.0.lock().expect("no panic");
+    assert_eq!(warnings.len(), 3);
+    for (warning, attribute) in warnings.iter().zip([":list/readers", ":list/rules", ":list/tags"]) {
+        assert!(warning.message.contains(attribute), "{warning:?}");
+    }
+}
+
+#[tokio::test]
 async fn strict_mode_fails_before_the_rows_unless_the_code_is_ignored() {
     let strict = &store().await.strict_warnings();
     let mut results = strict.query(MAIL, LISTS, &[], &Read::default()).await.expect("a header");

@@ -5,6 +5,7 @@ use annals_db::build::{Pace, SegmentSink, build_with_small_leaves};
 use annals_db::segment::{Build, Hash};
 use annals_edn::Error;
 use annals_store::Store;
+use annals_store::internal::Background;
 use annals_store::parallel::in_parts;
 
 use crate::engine::IndexJob;
@@ -31,6 +32,7 @@ struct Batch<'a> {
 struct Layout {
     has_small_leaves: bool,
     has_word_indexes: bool,
+    has_id_levels: bool,
 }
 
 /// The sink of one job of a batch.
@@ -52,15 +54,16 @@ pub(super) fn build(
     store: &Store,
     jobs: &[(Db, IndexJob)],
     has_word_indexes: bool,
+    has_id_levels: bool,
 ) -> Vec<Result<RootRef, Error>> {
     // In a bucket, each additional object would be a request.
     let has_small_leaves = jobs.len() >= MANY_JOBS && store.concurrency() == 1;
-    let layout = Layout { has_small_leaves, has_word_indexes };
+    let layout = Layout { has_small_leaves, has_word_indexes, has_id_levels };
     in_parts(jobs, threads(store, jobs.len()), |jobs| build_part(store, jobs, layout))
 }
 
 fn build_part(store: &Store, jobs: &[(Db, IndexJob)], layout: Layout) -> Vec<Result<RootRef, Error>> {
-    let mut sink = store.sink();
+    let (mut sink, _background) = (store.sink(), Background::begin());
     let mut batch = Batch { sink: &mut sink, roots: Vec::new(), layout, failure: None };
     let built: Vec<_> = jobs.iter().map(|(value, job)| batch.add(store, value, job)).collect();
     if let Err(error) = batch.finish() {
@@ -116,6 +119,14 @@ impl SegmentSink for JobSink<'_, '_> {
 
     fn accepts_word_indexes(&self) -> bool {
         self.batch.layout.has_word_indexes
+    }
+
+    fn accepts_id_levels(&self) -> bool {
+        self.batch.layout.has_id_levels
+    }
+
+    fn note_read(&mut self) -> Result<(), Error> {
+        self.progress.note_read()
     }
 
     fn pace(&self) -> Pace {

@@ -60,9 +60,20 @@ impl SegmentStore for DbEngine {
     }
 
     fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error> {
-        let stored = internal::serve(self.store()?, &Hash(*hash))?;
-        self.rate_limiter.wait(stored.as_ref().map_or(0, Bytes::len));
-        Ok(stored)
+        self.get_all(std::slice::from_ref(hash)).next().unwrap_or(Ok(None))
+    }
+
+    fn get_all<'a>(
+        &'a self,
+        hashes: &'a [RootHash],
+    ) -> Box<dyn Iterator<Item = Result<Option<Bytes>, Error>> + 'a> {
+        let read = match self.store() {
+            Ok(store) => internal::serve_all(store, &Vec::from_iter(hashes.iter().copied().map(Hash))),
+            Err(error) => vec![Err(error); hashes.len()],
+        };
+        Box::new(read.into_iter().inspect(|read| {
+            self.rate_limiter.wait(read.iter().flatten().map(Bytes::len).sum());
+        }))
     }
 
     fn put(&self, segments: Vec<Bytes>) -> Result<(), Error> {
@@ -135,8 +146,13 @@ impl SegmentStore for DbEngine {
             // Writing the copy reports a segment that is not a root.
             if matches!(store.port().get(&[root])?.first().map(|it| &**it), Some(Segment::Root(..))) {
                 let source = Base::open(root, store.port())?;
-                if source.root.words().is_some() && !self.has_word_indexes() {
-                    let message = "the database has word indexes, which need cluster version 3";
+                let has_id_levels = annals_db::internal::has_id_levels(&source.root);
+                let needs = [
+                    (source.root.words().is_some() && !self.has_word_indexes(), "word indexes", 3),
+                    (has_id_levels && !self.has_id_levels(), "levels of transaction ids", 5),
+                ];
+                if let Some((_, what, version)) = needs.into_iter().find(|(is_missing, ..)| *is_missing) {
+                    let message = format!("the database has {what}, which need cluster version {version}");
                     return Err(
                         Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize' first")
                     );

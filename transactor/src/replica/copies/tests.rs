@@ -10,7 +10,7 @@ use super::*;
 use crate::engine::testing::{Sum, Sums};
 use crate::engine::{IndexJob, Request};
 use crate::machine::{
-    BuildStart, CreateDb, Finalize, LogPosition, OpenEpoch, PublishRoot, RootRef, TENANTS_VERSION,
+    BuildStart, CreateDb, Finalize, LogPosition, OpenEpoch, PublishRoot, RestoreDb, RootRef, TENANTS_VERSION,
 };
 use crate::raft::Replicated;
 use crate::replica::committed::Committed;
@@ -172,4 +172,16 @@ fn copies_do_not_replace_the_log_from_which_a_lost_root_can_be_rebuilt() {
     assert!(member.replica.note_failure(&member.slot(), &lost, &missing(&Hash(lost.hash))));
     member.copy(&lost, usize::MAX);
     assert_eq!(member.successor().1, published);
+}
+
+#[test]
+fn the_collector_learns_of_a_restored_root_whose_database_is_deleted_before_it_looks() {
+    let (mut member, root) = Member::with_damage(0);
+    member.apply(&Command::DropDb(DB));
+    member.replica.take_published();
+    let (name, options) = ("restored".into(), Options::default());
+    let restore = RestoreDb { incarnation: DB, name, options, root, next_counter: 0, last_instant: 0 };
+    member.apply(&Command::RestoreDb(restore));
+    member.apply(&Command::DropDb(DB));
+    assert_eq!(member.replica.take_published(), [root.hash]);
 }

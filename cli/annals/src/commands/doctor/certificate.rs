@@ -117,6 +117,8 @@ fn named(examined: &ExaminedProcess, principal: &Principal) -> Finding {
             ),
         };
     };
+    // A peer server without an `id` is named after its host, and can use any node certificate.
+    let id = if id.is_empty() { principal.node_id().unwrap_or_default() } else { id.as_str() };
     let is_named = |certified: &str| {
         let number = ["node-", "transactor-"].iter().find_map(|prefix| certified.strip_prefix(prefix));
         certified == id || number == Some(id)

@@ -133,7 +133,7 @@ async fn check_connection(
         ),
         false => Finding::ok("reach", message),
     });
-    findings.extend(date.map(|theirs| clock(address, theirs)));
+    findings.extend(date.map(|theirs| clock(address, theirs, took)));
 }
 
 /// Returns the round-trip time to a server, and the time on its clock.
@@ -169,9 +169,10 @@ async fn request_status(
     Ok((response.into_inner(), date))
 }
 
-fn clock(address: &str, theirs: SystemTime) -> Finding {
+/// The server has read its clock at some time during a request that `took` this long.
+fn clock(address: &str, theirs: SystemTime, took: Duration) -> Finding {
     let ours = SystemTime::now();
-    let skew = ours.duration_since(theirs).unwrap_or_else(|error| error.duration());
+    let skew = ours.duration_since(theirs).unwrap_or_else(|error| error.duration()).saturating_sub(took);
     match skew > MAX_CLOCK_SKEW {
         true => Finding::failure(
             "clock",

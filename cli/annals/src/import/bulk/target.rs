@@ -18,7 +18,7 @@ use tokio::task::block_in_place;
 
 use super::scratch::TemporaryFile;
 use super::{Evaluation, declined};
-use crate::backup::restore::upload_and_publish;
+use crate::backup::upload::{Segments, upload_and_publish};
 use crate::backup::{INDEX_TIMEOUT, location, standalone};
 use crate::commands::import::has_policy;
 use crate::output::progress::Progress;
@@ -112,8 +112,8 @@ impl<'a> Target<'a> {
     }
 
     /// Stores the segments of `loaded` that are in `scratch`, and makes it the state of the database.
-    pub(super) async fn publish(&self, loaded: &Base, scratch: &TemporaryFile) -> Result<(), Error> {
-        let mut new = block_in_place(|| loaded.reachable())?;
+    pub(super) async fn publish(&self, loaded: &Base, scratch: &Arc<TemporaryFile>) -> Result<(), Error> {
+        let mut new = block_in_place(|| internal::reachable(&**loaded.port(), loaded.hash))?;
         new.retain(|hash| scratch.size(hash).is_some());
         let bytes = new.iter().filter_map(|hash| scratch.size(hash)).sum();
         let bar = Progress::start(
@@ -121,14 +121,19 @@ impl<'a> Target<'a> {
             "{msg} {wide_bar} {bytes}/{total_bytes}, {eta} left",
             "uploading".to_owned(),
         );
-        let stored = |hash: &Hash| scratch.segment(hash).inspect(|stored| bar.inc(stored.len() as u64));
         match &self.place {
             Place::Cluster(_) => {
                 let publish =
                     || load(self.client, self.database, loaded.hash.0.to_vec().into(), INDEX_TIMEOUT);
-                upload_and_publish(self.client, &new, |hash| stored(hash).map(Bytes::from), publish).await?;
+                let scratch = scratch.clone();
+                let read = Arc::new(move |hashes: &[Hash]| {
+                    hashes.iter().map(|hash| scratch.segment(hash).map(Bytes::from)).collect()
+                });
+                let segments = Segments { all: &new, read, on_sent: &|bytes| bar.inc(bytes) };
+                upload_and_publish(self.client, &segments, publish).await?;
             }
             Place::Store(location) => {
+                let stored = |hash: &Hash| scratch.segment(hash).inspect(|it| bar.inc(it.len() as u64));
                 block_in_place(|| {
                     internal::load(&mut open(location)?.log(self.database)?, loaded, &new, &stored)
                 })?;

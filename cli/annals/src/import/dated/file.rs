@@ -7,7 +7,7 @@ use std::path::Path;
 use annals_client::{Edn, TxId};
 use annals_edn::reader::Forms;
 use annals_edn::{Code, Error, Node, read_one};
-use annals_files::text::decode;
+use annals_files::internal::{Content, decoded};
 use flate2::read::MultiGzDecoder;
 
 use crate::args::{FileFormat, ImportArguments};
@@ -23,7 +23,7 @@ use crate::import::unpack::{GZIP_SIGNATURE, unpack};
 pub enum Opened {
     Dated(DatedFile),
     /// The bytes of any other file.
-    Records(Vec<u8>),
+    Records(Content),
 }
 
 /// A file of transactions in UTF-8. One that is compressed, in another encoding or a stream is a temporary copy.
@@ -67,14 +67,14 @@ pub fn open(path: &Path, arguments: &ImportArguments) -> Result<Opened, Error> {
     let ascii = text.contains('\0').then(|| text.replace(['\0', char::REPLACEMENT_CHARACTER], ""));
     let may_be_edn = arguments.format.map_or_else(|| !names_other_format(path), |it| it == FileFormat::Edn);
     if !may_be_edn || !is_dated(ascii.as_deref().unwrap_or(&text)) {
-        return if is_file { bytes_of(path) } else { read_rest(path, head, rest) }.map(Opened::Records);
+        return if is_file { bytes_of(path) } else { read_rest(path, &head, rest) }.map(Opened::Records);
     }
     let is_utf8 =
         ascii.is_none() && std::str::from_utf8(start).err().is_none_or(|it| it.error_len().is_none());
     let content = if !is_utf8 || arguments.encoding.is_some() {
-        let decoded = unpack(path, read_rest(path, head, rest)?)
-            .and_then(|file| decode(file.bytes, arguments.encoding.as_deref()));
-        copy(path, decoded.map_err(|error| prefixed(path.display(), &error))?.text.as_bytes())?
+        let text = unpack(path, read_rest(path, &head, rest)?)
+            .and_then(|file| decoded(file.bytes, arguments.encoding.as_deref()));
+        copy(path, text.map_err(|error| prefixed(path.display(), &error))?.as_bytes())?
     } else if is_packed {
         copy(path, MultiGzDecoder::new(head.chain(rest)))?
     } else if is_file {

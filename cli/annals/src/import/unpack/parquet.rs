@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use annals_edn::{Code, Edn, Error};
+use annals_files::internal::Spool;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bigdecimal::BigDecimal;
@@ -48,7 +49,7 @@ enum Shape {
 
 /// Replaces the content of a Parquet file.
 pub fn convert(file: &mut Unpacked) -> Result<(), Error> {
-    let bytes = bytes::Bytes::from(std::mem::take(&mut file.bytes));
+    let bytes = bytes::Bytes::from_owner(std::mem::replace(&mut file.bytes, Vec::new().into()));
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let outcome = without_panic(|| rows(bytes, file));
@@ -72,22 +73,26 @@ fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
     let partition = partition(&columns, file);
     let size = AtomicUsize::new(0);
     let lines = |group: usize| {
-        let (group, mut lines) = (reader.get_row_group(group).map_err(failed)?, Vec::new());
+        let group = reader.get_row_group(group).map_err(failed)?;
+        let (mut lines, mut line) = (Spool::default(), Vec::new());
         for row in group.get_row_iter(None).map_err(failed)? {
-            let (row, start) = (row.map_err(failed)?, lines.len());
+            let row = row.map_err(failed)?;
             let entries =
                 entries(&row, &columns, false).chain(partition.iter().map(|(key, it)| (key, it.clone())));
-            serde_json::Serializer::new(&mut lines)
+            serde_json::Serializer::new(&mut line)
                 .collect_map(entries)
                 .map_err(|it| unreadable(&it.to_string()))?;
-            lines.push(b'\n');
-            let added = lines.len() - start;
-            check_size(size.fetch_add(added, Relaxed) + added)?;
+            line.push(b'\n');
+            check_size(size.fetch_add(line.len(), Relaxed) + line.len())?;
+            lines.push(&line);
+            line.clear();
         }
-        Ok(lines)
+        lines.finish()
     };
     let worker = || |group| without_panic(|| lines(group));
-    in_order(reader.num_row_groups(), worker, |lines| lines.map(|lines| file.bytes.extend(lines)))?;
+    let mut text = Spool::default();
+    in_order(reader.num_row_groups(), worker, |lines| lines.map(|lines| text.push(&lines)))?;
+    file.bytes = text.finish()?;
     note_nulls(&columns, &mut file.notes);
     Ok(())
 }

@@ -1,5 +1,5 @@
 // One table per namespace.
-import { useState } from "react";
+import { type ReactNode, useState } from "react";
 import type { Reader } from "../../api/reader.ts";
 import { Button } from "../../components/Button.tsx";
 import { Download } from "../../components/Download.tsx";
@@ -10,7 +10,6 @@ import { Card, Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Async, Empty, Failure } from "../../components/States.tsx";
 import { loadLabels } from "../../model/labels.ts";
-import type { Schema } from "../../model/schema.ts";
 import { field, idOf, type Value } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
@@ -20,7 +19,7 @@ import { Columns, useHiddenColumns } from "./Columns.tsx";
 import { downloadTable } from "./download.ts";
 import { FilterLabels, Filters } from "./Filters.tsx";
 import { Rows } from "./Rows.tsx";
-import { pageQuery, searchable, type TableView, viewOf, wholeQuery } from "./tableQuery.ts";
+import { isSearchable, pageQuery, type TableView, viewOf, wholeQuery, withRelations } from "./tableQuery.ts";
 
 export function Data() {
   const { schema } = useDatabase();
@@ -40,7 +39,7 @@ export function Data() {
 }
 
 function DataTable({ namespace }: { namespace: string }) {
-  const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
+  const [route, { schema }] = [useRoute(), useDatabase()];
   const [hidden, setHidden] = useHiddenColumns(namespace);
   if (!schema.namespaces.has(namespace))
     return <Empty icon="table" title={`No attribute has the namespace ${namespace}`} />;
@@ -56,18 +55,25 @@ function DataTable({ namespace }: { namespace: string }) {
       </div>
     );
   }
+  const columns = <Columns attributes={view.attributes} hidden={hidden} onChange={setHidden} />;
+  return <TableCard view={view} query={query} columns={columns} />;
+}
+
+function TableCard({ view, query, columns }: { view: TableView; query: string; columns: ReactNode }) {
+  const { isLive } = useDatabase().snapshot;
+  const loaded = useRead(`${view.search} ${query}`, (reader) => loadRows(reader, view));
   return (
     <FilterLabels view={view}>
-      <Card title={namespace} actions={<Actions view={view} />}>
+      <Card title={view.namespace} actions={<Actions view={view} />}>
         <div className="toolbar">
           <Filters view={view} />
           <div className="row end">
-            <Columns attributes={view.attributes} hidden={hidden} onChange={setHidden} />
-            <TableExport view={view} />
+            {columns}
+            <TableExport view={{ ...view, relations: loaded.data?.view.relations ?? [] }} />
           </div>
         </div>
-        {!snapshot.isLive && <HistoryGaps attributes={view.attributes} />}
-        <LoadedRows view={view} query={query} />
+        {!isLive && <HistoryGaps attributes={view.attributes} />}
+        <Async loaded={loaded}>{(data) => <Rows {...data} />}</Async>
       </Card>
     </FilterLabels>
   );
@@ -78,7 +84,7 @@ function Actions({ view }: { view: TableView }) {
   const [isAdding, setAdding] = useState(false);
   return (
     <>
-      {searchable(view.attributes).length > 0 && <SearchField label="Search words" />}
+      {view.attributes.some(isSearchable) && <SearchField label="Search words" />}
       {isLive && (
         <Button icon="add" onClick={() => setAdding(true)}>
           Add row
@@ -91,7 +97,9 @@ function Actions({ view }: { view: TableView }) {
 
 function TableExport({ view }: { view: TableView }) {
   const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
-  const load = async (reader: Reader) => ({ file: await downloadTable(reader, schema, view) });
+  const load = async (reader: Reader) => ({
+    file: await downloadTable(reader, schema, await withRelations(reader, view)),
+  });
   return (
     <>
       <Download snapshot={snapshot} name={`${snapshot.name}-${view.namespace}`} formats={["CSV"]} load={load} />
@@ -103,14 +111,10 @@ function TableExport({ view }: { view: TableView }) {
   );
 }
 
-function LoadedRows({ view, query }: { view: TableView; query: string }) {
-  const loaded = useRead(query, (reader, schema) => loadRows(reader, schema, view, query));
-  return <Async loaded={loaded}>{(data) => <Rows {...data} />}</Async>;
-}
-
-async function loadRows(reader: Reader, schema: Schema, view: TableView, query: string) {
-  const rows = (await reader.query<[Value, Value][]>(query)).map(([, entity]) => entity);
+async function loadRows(reader: Reader, wanted: TableView) {
+  const view = await withRelations(reader, wanted);
+  const rows = (await reader.query<[Value, Value][]>(pageQuery(view))).map(([, entity]) => entity);
   const references = view.columns.filter(({ type }) => type === "ref");
   const ids = rows.flatMap((row) => references.flatMap(({ ident }) => [field(row, ident) ?? []].flat().map(idOf)));
-  return { view, rows, labels: await loadLabels(reader, schema, ids) };
+  return { view, rows, labels: await loadLabels(reader, view.schema, ids) };
 }

@@ -6,6 +6,7 @@ import { Icon } from "../../components/Icon.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
 import { ValueField } from "../../components/ValueField.tsx";
 import { sentence } from "../../model/format.ts";
+import { impliesUtc } from "../../model/input.ts";
 import { loadLabels } from "../../model/labels.ts";
 import type { Attribute } from "../../model/schema.ts";
 import { type Entry, resolveEntry } from "../../model/targets.ts";
@@ -33,7 +34,8 @@ export function Filters({ view: { filters, attributes } }: { view: TableView }) 
     <>
       {filters.map((filter, at) => {
         const value = (filter.attribute.type === "ref" && labels.get(filter.text)) || filter.text;
-        const text = `${filter.attribute.name} ${OPERATOR_NAMES.get(filter.operator)} ${value}`;
+        const zone = value && impliesUtc(filter.attribute.type, value) ? " UTC" : "";
+        const text = `${filter.attribute.name} ${OPERATOR_NAMES.get(filter.operator)} ${value}${zone}`;
         return (
           <a
             key={at}

@@ -1,8 +1,10 @@
 // The Datalog behind a table. Its rows are the entities that have any attribute of a namespace.
+import type { Reader } from "../../api/reader.ts";
 import { parseInput } from "../../model/input.ts";
 import { labelAttributes } from "../../model/labels.ts";
+import { loadTargets, type Relation } from "../../model/relations.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
-import { searchClause } from "../../model/search.ts";
+import { rowSearchClauses } from "../../model/search.ts";
 import { toEdn } from "../../model/value.ts";
 import type { Route } from "../../state/route.ts";
 
@@ -29,6 +31,9 @@ export interface TableView {
   filters: Filter[];
   /** As typed, because a final space ends the last word. Empty if it is blank. */
   search: string;
+  /** The references whose names are searched too. `withRelations` loads them. */
+  relations: Relation[];
+  schema: Schema;
   sort?: { attribute: Attribute; isDescending: boolean };
   offset: number;
 }
@@ -58,8 +63,9 @@ export const takesValue = (operator: string): boolean => !EXISTENCE.includes(ope
 export const filterParameter = ({ attribute, operator, text }: Filter): string =>
   `${attribute.ident} ${operator} ${text}`;
 
-export const searchable = (attributes: Attribute[]): Attribute[] =>
-  attributes.filter(({ type }) => type === "string" || type === undefined);
+const isText = ({ type }: Attribute): boolean => type === "string" || type === undefined;
+
+export const isSearchable = (attribute: Attribute): boolean => isText(attribute) || attribute.type === "ref";
 
 /** A filter that cannot be applied is an error, because ignoring it would show rows that it excludes. */
 export function viewOf(route: Route, namespace: string, hidden: string[], schema: Schema): TableView {
@@ -84,9 +90,15 @@ export function viewOf(route: Route, namespace: string, hidden: string[], schema
     firstColumn,
     filters,
     search: search.trim() ? search : "",
+    relations: [],
+    schema,
     sort: sorted && !sorted.isMany ? { attribute: sorted, isDescending: route.get("order") === "desc" } : undefined,
     offset: route.count("offset") ?? 0,
   };
+}
+
+export async function withRelations(reader: Reader, view: TableView): Promise<TableView> {
+  return view.search ? { ...view, relations: await loadTargets(reader, view.schema, view.attributes) } : view;
 }
 
 /** Returns one row more than a page, to show whether another follows. */
@@ -142,9 +154,10 @@ function query({ sort }: TableView, pattern: string[], where: string[], window: 
   return `[${lines.filter(Boolean).join("\n ")}]`;
 }
 
-function conditions({ attributes, filters, search, sort }: TableView): { required: string[]; excluded: string[] } {
+function conditions(view: TableView): { required: string[]; excluded: string[] } {
+  const { schema, attributes, relations, filters, search, sort } = view;
   const required = filters.flatMap(clauses);
-  if (search) required.push(searchClause(searchable(attributes), search, "?e"));
+  if (search) required.push(...rowSearchClauses(schema, attributes.filter(isText), relations, search));
   if (sort) required.push(`[?e :${sort.attribute.ident} ?sort]`);
   const unset = filters.filter(({ operator }) => operator === "unset");
   return { required, excluded: unset.map(({ attribute }) => `(not [?e :${attribute.ident}])`) };

@@ -3,12 +3,11 @@ import { Button } from "../../components/Button.tsx";
 import { AttributeName } from "../../components/Changes.tsx";
 import { PagedTable } from "../../components/Table.tsx";
 import { TransactionLink, ValueView } from "../../components/Value.tsx";
-import type { Schema } from "../../model/schema.ts";
+import { isEditable, type Schema } from "../../model/schema.ts";
 import { type Id, toEdn } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
 import { EditDialog } from "./EditDialog.tsx";
-import { isEditable } from "./edits.ts";
 import type { Fact } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
@@ -52,7 +51,7 @@ export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
           },
         ]}
       />
-      {edited && <EditDialog e={e} fact={edited} onClose={() => setEdited(undefined)} />}
+      {edited && <EditDialog e={e} facts={facts} chosen={edited} onClose={() => setEdited(undefined)} />}
     </>
   );
 }

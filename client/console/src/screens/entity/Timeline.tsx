@@ -4,11 +4,11 @@ import { Card } from "../../components/Page.tsx";
 import { Async, Empty } from "../../components/States.tsx";
 import { LabelsContext, TransactionLink } from "../../components/Value.tsx";
 import type { Change } from "../../model/changes.ts";
+import { isEditable } from "../../model/schema.ts";
 import type { Transaction } from "../../model/transactions.ts";
 import type { Id } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
-import { isEditable } from "./edits.ts";
 import { hasLongHistory, loadTimeline } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
@@ -74,7 +74,7 @@ function Entry({
         return (
           <div key={at} className="entry-change">
             <AttributeName ident={change.a} />
-            <ChangeView change={change} />
+            <ChangeView change={change} among={changes} />
             {change.before !== undefined && attribute && isEditable(attribute) && (
               <RestoreButton e={change.e} attribute={attribute} value={change.before} />
             )}

@@ -79,7 +79,7 @@ function Drawing({ points, isLine, title, right }: Props & { right: number }) {
 
 /** The labels that fit without overlapping. `spanMs` is 0 unless they are times. */
 function axisLabels(marks: Mark[], band: number, spanMs: number): { labels: Mark[]; isSlanted: boolean } {
-  const part = (label: string) => (spanMs > 2 * DAY_MS ? label.slice(0, 10) : label.slice(11, 19));
+  const part = (label: string) => (spanMs > 2 * DAY_MS ? label.slice(0, 10) : `${label.slice(11, 19)} UTC`);
   const all = spanMs > 0 ? marks.map((mark) => ({ ...mark, label: part(mark.label) })) : marks;
   const widest = (Math.max(0, ...all.map(({ label }) => label.length)) + 1) * CHARACTER_WIDTH;
   const isSlanted = spanMs === 0 && widest > band;

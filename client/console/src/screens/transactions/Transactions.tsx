@@ -100,6 +100,7 @@ function CompareForm({ from, to }: { from?: number; to?: number }) {
       <label className="row">
         to <input name="to" size={12} placeholder={String(snapshot.t)} defaultValue={to} autoComplete="off" />
       </label>
+      <small>UTC</small>
       <Button type="submit">Compare</Button>
     </Form>
   );

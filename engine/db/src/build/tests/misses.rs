@@ -2,6 +2,8 @@
 
 use std::sync::Mutex;
 
+use rustc_hash::FxHashMap;
+
 use super::*;
 use crate::build::writer::LOCAL_LEAF_BYTES;
 use crate::datoms::split_mix;

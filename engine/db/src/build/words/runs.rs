@@ -42,6 +42,10 @@ impl<'w, 's> RunWriter<'w, 's> {
         &self.writer.pace
     }
 
+    pub(super) fn note_read(&mut self) -> Result<()> {
+        self.writer.note_read()
+    }
+
     pub(super) fn max_run_bytes(&self) -> usize {
         self.writer.limits.weight * LEAVES_PER_RUN
     }

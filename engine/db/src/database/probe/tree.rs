@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::ahead::LookupAhead;
 use super::source::{LookupKey, LookupKeys};
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, Window};
@@ -27,6 +28,9 @@ const FEW_KEYS: usize = 4;
 /// The rows of one attribute in one tree. Only the leaves of the current key are held.
 pub(super) struct TreeSource<'a> {
     tree: &'a Tree,
+    ahead: &'a LookupAhead<'a>,
+    /// the number of the tree in `ahead`
+    number: usize,
     a: AttrId,
     /// the position in the tree of the first leaf held
     first: usize,
@@ -81,13 +85,30 @@ impl LeafGroup {
 }
 
 impl<'a> TreeSource<'a> {
-    pub(super) fn open(tree: &'a Tree, role: TreeRole, a: AttrId, window: &Window) -> TreeSource<'a> {
+    pub(super) fn open(
+        ahead: &'a LookupAhead<'a>,
+        number: usize,
+        a: AttrId,
+        window: &Window,
+    ) -> TreeSource<'a> {
+        let (tree, role) = ahead.trees[number];
         let span = tree.span();
         let shown = window.lo <= span.added_min.0 && span.added_max.0 <= window.hi;
         let clear = role == TreeRole::Current && !window.careful && shown;
         let closes = role == TreeRole::Closing && !window.careful && span.ended_max.0 <= window.hi;
         let simple = closes || (role != TreeRole::Closing && !window.careful);
-        TreeSource { tree, a, first: 0, hits: SmallVec::new(), clear, simple, closes, window: *window }
+        TreeSource {
+            tree,
+            ahead,
+            number,
+            a,
+            first: 0,
+            hits: SmallVec::new(),
+            clear,
+            simple,
+            closes,
+            window: *window,
+        }
     }
 
     /// Looks up all keys in a simple tree, one leaf at a time.
@@ -183,7 +204,8 @@ impl<'a> TreeSource<'a> {
         while group.next_key < keys.len() && group.next_leaf < self.tree.entries().len() {
             self.advance(&mut group, keys);
             leaves.clear();
-            self.tree.load(&group.positions[..group.len], &mut leaves)?;
+            self.tree
+                .load(&group.positions[..group.len], &mut leaves, |at| self.ahead.advance(self.number, at))?;
             if group.len > 2
                 && let Some(integers) = group.first_integers(keys)
             {
@@ -297,7 +319,7 @@ impl<'a> TreeSource<'a> {
         while at == first || self.tree.starts_before(at, &start.end()) {
             let (leaf, from) = match held.take() {
                 Some((leaf, rows)) => (leaf, Some(rows.start)),
-                None => (self.tree.leaf(at)?, None),
+                None => (self.tree.leaf_after(at, || self.ahead.advance(self.number, at))?, None),
             };
             let rows = leaf.prefix_rows(from, &start);
             count += rows.len();
@@ -316,6 +338,20 @@ impl<'a> TreeSource<'a> {
         }
         unreachable!("only rows that were counted are asked for")
     }
+}
+
+/// The positions of the leaves of `tree` that may contain `keys` of `a`, ascending.
+pub(super) fn leaves_of(tree: &Tree, a: AttrId, keys: &LookupKeys<'_>) -> Vec<usize> {
+    let start = |i: usize| {
+        let LookupKey { e, v } = keys.wanted(i);
+        Boundary { index: tree.index(), e, a: Some(a.0), v, after: false }
+    };
+    let (mut group, mut positions) = (LeafGroup::default(), Vec::new());
+    while group.next_key < keys.len() && group.next_leaf < tree.entries().len() {
+        group.advance(tree, keys.len(), start);
+        positions.extend_from_slice(&group.positions[..group.len]);
+    }
+    positions
 }
 
 /// Reserves one match per key, for a result that is collected from several leaves.

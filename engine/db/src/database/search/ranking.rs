@@ -13,6 +13,7 @@ use crate::datoms::codec::damaged;
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::BATCH_ROWS;
+use crate::segment::attempt::overlapped;
 use crate::text::Search;
 use crate::text::candidates::{Candidate, Candidates};
 use crate::text::index::{Document, fingerprint};
@@ -127,17 +128,14 @@ impl Ranking<'_> {
             (Vec::from_iter(candidates.map(|it| (it.field, it.document.e))), Texts::default());
         places.compact().sort_unstable();
         places.dedup();
-        for of_field in places.chunk_by(|x, y| x.0 == y.0) {
+        let read = |of_field: &&[(u16, u64)]| {
             let (a, _) = self.attributes[usize::from(of_field[0].0)];
-            self.db.each_text(
-                a,
-                &Vec::from_iter(of_field.iter().map(|(_, e)| *e)),
-                &mut |e, text, _, _| {
-                    texts.entry((e, fingerprint(text))).or_insert_with(|| text.into());
-                    (self.progress)(0, bytes)
-                },
-            )?;
-        }
+            self.db.each_text(a, &Vec::from_iter(of_field.iter().map(|(_, e)| *e)), &mut |e, text, _, _| {
+                texts.entry((e, fingerprint(text))).or_insert_with(|| text.into());
+                (self.progress)(0, bytes)
+            })
+        };
+        overlapped(places.chunk_by(|x, y| x.0 == y.0), read).collect::<Result<()>>()?;
         Ok(texts)
     }
 

@@ -18,6 +18,9 @@ use crate::novelty::run_columns::net_rows;
 /// A filter that has to grow gets room for at most this many more events, because growing hashes every key again.
 const MAX_FILTER_HEADROOM: usize = 1 << 15;
 
+/// Reading this many events in order is faster than reading one at random.
+const MAX_SKIPPED: usize = 8;
+
 /// The properties that a run shares with its net run.
 struct Extent {
     index: Index,
@@ -104,11 +107,11 @@ fn merged_keys(events: &Events, large: &SortedRun, small: &SortedRun) -> KeyFilt
     };
     for positions in [missing, &small.positions] {
         let insert = |at: u32| keys.insert(KeyHash::of_event(large.index, &events[at as usize]));
-        // Most runs have all events of a part of the arena, which is much faster to read in its own order.
+        // Most runs have many of the events in a part of the arena, which is much faster to read in its own order.
         match positions.iter().copied().min().zip(positions.iter().copied().max()) {
-            Some((first, last)) if (last - first) as usize + 1 == positions.len() => {
-                (first..=last).for_each(insert)
-            }
+            Some((first, last)) if (last - first) as usize / MAX_SKIPPED < positions.len() => (first..=last)
+                .filter(|at| large.index != Index::Avet || events[*at as usize].in_avet())
+                .for_each(insert),
             _ => positions.iter().copied().for_each(insert),
         }
     }

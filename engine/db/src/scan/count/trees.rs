@@ -15,6 +15,7 @@ use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::datoms::value::{Value, ValueRef};
 use crate::scan::tree::TreeRole;
+use crate::segment::attempt::overlapped;
 use crate::segment::{AttrStats, Leaf, Stats, Tree};
 
 /// For this few leaves, the statistics give a better estimate than the directory.
@@ -59,16 +60,16 @@ impl LevelTree<'_> {
             return Ok(self.tree.count(range));
         }
         // The leaves in between are assumed to have the same share of counted rows as those at the ends.
-        let (mut between, mut at_ends, mut counted) = (0, 0, 0);
-        for at in leaves.clone() {
-            if at == leaves.start || at + 1 == leaves.end {
-                let leaf = self.tree.leaf(at)?;
-                let rows = leaf.rows(range);
-                at_ends += rows.len() as u64;
-                counted += self.counted(&leaf, rows) as u64;
-            } else {
-                between += self.tree.entries()[at].count;
-            }
+        let inner =
+            self.tree.entries().get(leaves.start + 1..leaves.end.saturating_sub(1)).unwrap_or_default();
+        let between: u64 = inner.iter().map(|entry| entry.count).sum();
+        let (mut at_ends, mut counted) = (0, 0);
+        let ends = leaves.clone().step_by(leaves.len().max(2) - 1);
+        for leaf in overlapped(ends, |at| self.tree.leaf(*at)) {
+            let leaf = leaf?;
+            let rows = leaf.rows(range);
+            at_ends += rows.len() as u64;
+            counted += self.counted(&leaf, rows) as u64;
         }
         Ok(counted + (between * counted).checked_div(at_ends).unwrap_or(between))
     }

@@ -8,25 +8,24 @@ use crate::attribute_columns::{LayerWindow, Window};
 use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{BATCH_ROWS, Direction, Key, Range};
+use crate::datoms::range::{Direction, Key, Range};
 use crate::datoms::value::ValueRef;
 use crate::scan::by_value::contains;
 use crate::scan::run_cursor::RunCursor;
 use crate::scan::transaction_table::{TableColumn, TableCursor};
-use crate::scan::tree::TreeRole;
-use crate::segment::{Span, Tree};
+use crate::scan::tree::{TreeRole, is_scanned};
+use crate::segment::{ReadAhead, Span, Tree};
 use crate::sources::Sources;
 
-/// The number of leaves that a long backward scan prefetches.
-const PREFETCH_LEAVES: usize = 8;
-
 /// A key within `range` such that no source has more than `rows` facts between the end at which reading starts and
-/// that key, inclusive. `None` if the whole range is that small. Reads one or two leaves of each tree.
+/// that key, inclusive. `None` if the whole range is that small. Reads one or two leaves of each tree. `ahead`
+/// is empty in the first call for a scan.
 pub(super) fn nearest(
     sources: &Sources,
     range: &Range,
     direction: Direction,
     rows: usize,
+    ahead: &mut Vec<ReadAhead>,
 ) -> Result<Option<Key>> {
     let window = sources.window();
     let mut search = CutSearch { range, window, direction, rows, nearest: None };
@@ -40,7 +39,17 @@ pub(super) fn nearest(
             }
         }
     }
-    for (tree, role) in sources.trees(range.index, &window) {
+    let trees = sources.trees(range.index, &window);
+    for (number, (tree, role)) in trees.iter().enumerate() {
+        let steps = search.steps(tree, tree.leaf_range(range));
+        if number == ahead.len() {
+            ahead.push(ReadAhead::growing(steps.start).peeking());
+        }
+        let position = |step| Some(search.steps(tree, step..step + 1).start);
+        let is_read = |at: &usize| is_scanned(*role, &window, &tree.entries()[*at].span);
+        tree.read_ahead(&mut ahead[number], steps, |step| position(step).filter(is_read));
+    }
+    for (tree, role) in trees {
         search.in_tree(tree, role)?;
     }
     for column in TableColumn::ALL {
@@ -78,6 +87,14 @@ impl CutSearch<'_> {
         }
     }
 
+    /// Converts the positions of leaves to steps in reading order, or back.
+    fn steps(&self, tree: &Tree, leaves: Rows<usize>) -> Rows<usize> {
+        match self.direction {
+            Direction::Forward => leaves,
+            Direction::Backward => tree.entries().len() - leaves.end..tree.entries().len() - leaves.start,
+        }
+    }
+
     /// A piece never extends past the first leaf that has rows, so that no leaf is read before it is needed.
     fn in_tree(&mut self, tree: &Tree, role: TreeRole) -> Result<()> {
         let mut leaves = tree.leaf_range(self.range);
@@ -85,10 +102,6 @@ impl CutSearch<'_> {
         while let Some(at) = if is_forward { leaves.next() } else { leaves.next_back() } {
             if self.is_skipped(role, &tree.entries()[at].span) {
                 continue;
-            }
-            // The scan of a piece prefetches only within that piece.
-            if !is_forward && self.rows > BATCH_ROWS && at % PREFETCH_LEAVES == 0 && !leaves.is_empty() {
-                tree.prefetch(leaves.start.max(at.saturating_sub(PREFETCH_LEAVES))..at);
             }
             let leaf = tree.leaf(at)?;
             let rows = leaf.rows(self.range);

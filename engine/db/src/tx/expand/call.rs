@@ -24,11 +24,14 @@ impl Expander<'_> {
         let outer = self.enter(Step::Call(ident.clone()));
         let answer = self.caller.call(self.db, &function, args).map_err(|error| error.at(operation.span))?;
         let was_in_function = std::mem::replace(&mut self.in_function, true);
-        for (at, form) in forms_of(&answer)?.iter().enumerate() {
-            let call = self.enter(Step::Index(at as u32));
-            self.form(form)?;
-            self.back(call);
-        }
+        self.each(
+            (0u32..).zip(forms_of(&answer)?),
+            |copy, (_, form)| copy.form(form),
+            |this, (at, form)| {
+                let call = this.enter(Step::Index(at));
+                this.form(form).map(|()| this.back(call))
+            },
+        )?;
         self.back(outer);
         self.nesting -= 1;
         self.in_function = was_in_function;

@@ -29,11 +29,11 @@ impl<'a> Expander<'a> {
             }
             None => Subject::Temp(self.out.temps.anonymous()),
         };
-        for (key, value) in entries {
-            if !is_key(key, "db/id") {
-                self.entry(subject, key, value)?;
-            }
-        }
+        self.each(
+            entries.iter().filter(|(key, _)| !is_key(key, "db/id")),
+            |copy, (key, value)| copy.entry(Subject::Id(copy.own_entity()), key, value),
+            |this, (key, value)| this.entry(subject, key, value),
+        )?;
         self.nesting -= 1;
         Ok(subject)
     }
@@ -92,15 +92,24 @@ impl<'a> Expander<'a> {
     }
 
     fn several(&mut self, subject: Subject, attribute: &'a Attribute, values: &[Edn]) -> Result<()> {
-        for (at, value) in (0u32..).zip(values) {
-            let outer = self.enter(Step::Index(at));
-            self.one(subject, attribute, value).map_err(|error| match self.unwrapped(attribute, values) {
-                Some(hint) => error.hint(hint),
-                None => error,
-            })?;
-            self.back(outer);
-        }
-        Ok(())
+        self.each(
+            (0u32..).zip(values),
+            |copy, (_, value)| match &value.node {
+                Node::Map(entries) => copy.map(entries).map(drop),
+                _ => copy.object(attribute, value).map(drop),
+            },
+            |this, (at, value)| {
+                let outer = this.enter(Step::Index(at));
+                this.one(subject, attribute, value).map_err(|error| {
+                    match this.unwrapped(attribute, values) {
+                        Some(hint) => error.hint(hint),
+                        None => error,
+                    }
+                })?;
+                this.back(outer);
+                Ok(())
+            },
+        )
     }
 
     /// A hint for a lookup ref that was given directly instead of inside a list of references.

@@ -116,7 +116,7 @@ impl<'a> Expander<'a> {
             Node::Tagged(..) if literal_tempid(form).is_some() => Err(no_tempid(form)),
             Node::Long(n) if *n < 0 => Err(no_tempid(form)),
             Node::Str(text) if !text.starts_with(':') => Err(no_tempid(form)),
-            _ => identify::entid(self.db, form),
+            _ => self.lookahead.entid(self.db, form),
         }
     }
 

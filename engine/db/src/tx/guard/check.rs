@@ -18,6 +18,7 @@ use crate::schema::Cardinality;
 use crate::schema::bootstrap::attr;
 use crate::transaction::TxBody;
 use crate::tx::Limits;
+use crate::tx::ahead::each;
 use crate::tx::excise::end_excised;
 use crate::tx::op::{Ensure, ResolvedFact};
 use crate::tx::paths::Place;
@@ -109,9 +110,17 @@ impl<'a> Changes<'a> {
 
     /// Adds the stated facts, including the redundant ones.
     fn stated(&mut self) -> Result<()> {
-        for fact in self.places.facts() {
+        let Changes { readable, places, datoms, .. } = *self;
+        let fresh = NewEntities::of(self.db);
+        let hint = |fact: &&ResolvedFact| {
+            let is_written = fact.added && !range(datoms, fact.e, fact.a).is_empty();
+            if !is_written && !fresh.has(fact.e) {
+                drop(readable.values(fact.e, fact.a).and(any_fact(readable, fact.e, |_, _| true)));
+            }
+        };
+        each(readable, places.facts(), hint, |fact| {
             if self.is_note(fact) {
-                continue;
+                return Ok(());
             }
             if fact.e.partition() == Partition::DB {
                 let error = denied("changing the schema").hint(WITHOUT_POLICY);
@@ -122,8 +131,8 @@ impl<'a> Changes<'a> {
                 self.unchanged(fact.e, fact.a, &fact.v)?;
                 self.unchanged_composites(fact)?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Asserting a hidden value again must need the same rights as replacing it.
@@ -181,25 +190,36 @@ impl<'a> Changes<'a> {
     fn components(&mut self, limits: &Limits) -> Result<()> {
         let (db, mut attached, mut count) = (self.db, FxHashSet::default(), 0);
         let is_component = |a| db.schema().attribute(a).is_some_and(|attribute| attribute.component);
-        for fact in self.places.facts().iter().filter(|fact| fact.added && is_component(fact.a)) {
-            let Value::Ref(part) = fact.v else { continue };
-            let is_attached = || self.readable.holds(fact.e, fact.a, &fact.v.as_ref()).map(|t| t.is_some());
-            if self.is_created(part) || is_attached()? || !attached.insert(part) {
-                continue;
-            }
-            let (first, cause, t) = (self.all.len(), cause_of(fact), self.t);
-            any_fact(self.readable, part, |a, v| {
-                let datom = Datom { e: part, a, v, t, added: false };
-                self.all.push(Change { datom, cause, sides: [true, false] });
-                count += 1;
-                count > limits.datoms
-            })?;
-            limits.check_size(count, 0)?;
-            if self.all.len() == first {
-                return Err(not_permitted(db, self.places, cause));
-            }
-        }
-        Ok(())
+        let (readable, places, fresh) = (self.readable, self.places, NewEntities::of(db));
+        let hint = |fact: &&ResolvedFact| match fact.v {
+            Value::Ref(part) if !fresh.has(part) => drop(any_fact(readable, part, |_, _| false)),
+            _ => {}
+        };
+        each(
+            readable,
+            places.facts().iter().filter(|fact| fact.added && is_component(fact.a)),
+            hint,
+            |fact| {
+                let Value::Ref(part) = fact.v else { return Ok(()) };
+                let is_attached =
+                    || self.readable.holds(fact.e, fact.a, &fact.v.as_ref()).map(|t| t.is_some());
+                if self.is_created(part) || is_attached()? || !attached.insert(part) {
+                    return Ok(());
+                }
+                let (first, cause, t) = (self.all.len(), cause_of(fact), self.t);
+                any_fact(self.readable, part, |a, v| {
+                    let datom = Datom { e: part, a, v, t, added: false };
+                    self.all.push(Change { datom, cause, sides: [true, false] });
+                    count += 1;
+                    count > limits.datoms
+                })?;
+                limits.check_size(count, 0)?;
+                if self.all.len() == first {
+                    return Err(not_permitted(db, self.places, cause));
+                }
+                Ok(())
+            },
+        )
     }
 
     fn add(&mut self, e: EntityId, a: AttrId, v: &Value, added: bool, cause: Cause) -> Result<()> {

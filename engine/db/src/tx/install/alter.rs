@@ -6,6 +6,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::check_flags;
 use crate::Result;
 use crate::database::Db;
+use crate::database::filtered_scan::to_the_end;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::EntityId;
 use crate::datoms::range::{Batch, Columns, Range};
@@ -119,7 +120,7 @@ impl<'a> AlteredAttribute<'a> {
 fn entity_with_two(db: &Db, body: &TxBody, attribute: &Attribute) -> Result<Option<EntityId>> {
     let mut counts = AlteredAttribute::new(body, attribute).counts();
     let mut batch = Batch::new(attribute.value_type);
-    let mut scan = db.scan(&Range::attr(attribute.id), Columns::E);
+    let mut scan = to_the_end(db.scan(&Range::attr(attribute.id), Columns::E));
     let mut run = (EntityId(0), 0i64);
     let over = |run: (EntityId, i64), counts: &mut FxHashMap<EntityId, i64>| {
         run.1 + counts.remove(&run.0).unwrap_or_default() > 1
@@ -176,7 +177,7 @@ fn shared_value(
     }
     let mut batch = Batch::new(attribute.value_type);
     let range = Range::attr_by_value(attribute.id);
-    let mut scan = db.scan(&range, Columns::E.with(Columns::V));
+    let mut scan = to_the_end(db.scan(&range, Columns::E.with(Columns::V)));
     let mut last: Option<(Value, EntityId)> = None;
     while scan.next(&mut batch)? {
         for row in 0..batch.rows {

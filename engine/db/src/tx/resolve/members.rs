@@ -8,6 +8,7 @@ use crate::Result;
 use crate::database::Db;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
+use crate::tx::ahead::each;
 use crate::tx::op::ResolvedFact;
 use crate::tx::settle::members;
 
@@ -28,16 +29,17 @@ pub(super) fn derive(db: &Db, identities: &[ResolvedFact], facts: &mut Vec<Resol
         .chain(facts.iter().filter(|fact| fact.added).map(|fact| fact.e))
         .filter(|e| named.contains(e))
         .collect();
-    for ResolvedFact { e, a, v, place, .. } in identities.iter().filter(|identity| used.contains(&identity.e))
-    {
-        let Value::Tuple(slots) = v else { continue };
+    let derive = |ResolvedFact { e, a, v, place, .. }: &ResolvedFact,
+                  facts: &mut Vec<ResolvedFact>|
+     -> Result<()> {
+        let Value::Tuple(slots) = v else { return Ok(()) };
         let mut unstated = members(db.schema(), *a)
             .iter()
             .zip(slots.iter())
             .filter(|(a, _)| !stated.contains(&(*e, **a)))
             .peekable();
         if unstated.peek().is_none() || db.values(*e, *a)?.iter().any(|(current, _)| current.identical(v)) {
-            continue;
+            return Ok(());
         }
         for (a, slot) in unstated {
             let fact = |v, added| ResolvedFact { e: *e, a: *a, v, added, place: *place };
@@ -46,8 +48,15 @@ pub(super) fn derive(db: &Db, identities: &[ResolvedFact], facts: &mut Vec<Resol
                 None => facts.extend(db.values(*e, *a)?.into_iter().map(|(value, _)| fact(value, false))),
             }
         }
-    }
-    Ok(())
+        Ok(())
+    };
+    let identities = identities.iter().filter(|identity| used.contains(&identity.e));
+    each(
+        db,
+        identities,
+        |identity| drop(derive(identity, &mut Vec::new())),
+        |identity| derive(identity, facts),
+    )
 }
 
 /// The entities that a value or its slots refer to.

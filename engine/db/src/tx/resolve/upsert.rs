@@ -12,6 +12,7 @@ use crate::Result;
 use crate::database::Db;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
+use crate::tx::ahead::Holders;
 use crate::tx::op::{NewKeys, Object, Op, Subject, TupleSlot};
 use crate::tx::paths::Paths;
 use crate::tx::refusal::{Refusals, attribute_name};
@@ -19,6 +20,8 @@ use crate::tx::temp::{Temp, Temps};
 
 /// Marks references to unresolved tempids; no real id has this bit.
 const OPEN: u64 = 1 << 63;
+/// The longest chain of identities that refer to each other, whose values are looked up together.
+const MAX_ROUNDS: usize = 8;
 
 /// Unifies and binds `temps` by the identity values in `ops`, and returns those that are not in db-before.
 ///
@@ -38,15 +41,49 @@ pub(super) fn unify(
         .collect();
     queue.reverse();
     let keys = NewKeys::with_capacity_and_hasher(queue.len(), Default::default());
-    let mut unifier = Unifier { db, ops, paths, temps, refusals, queue, waiting: FxHashMap::default(), keys };
+    let (holders, waiting) = (Holders::new(db), FxHashMap::default());
+    let mut unifier = Unifier { db, holders, ops, paths, temps, refusals, queue, waiting, keys };
     while let Some(at) = unifier.queue.pop() {
         unifier.look(at)?;
     }
     Ok(unifier.keys)
 }
 
+/// Looks up the identity values of all `ops`. Each round adds those whose tempids the previous one has found.
+fn look_ahead(holders: &mut Holders<'_>, ops: &[Op]) {
+    let (mut open, mut found) = (Vec::from_iter(ops.iter().filter(|op| op.identity)), FxHashMap::default());
+    for _ in 0..MAX_ROUNDS {
+        let (mut keys, mut temps) = (Vec::new(), Vec::new());
+        open.retain(|op| {
+            let Subject::Temp(temp) = op.e else { return false };
+            let Some(value) = likely_value(&op.v, &found) else { return true };
+            keys.push((op.a, value));
+            temps.push(temp);
+            false
+        });
+        found.extend(holders.look_up_all(&keys).into_iter().filter_map(|(at, e)| Some((temps[at], e?))));
+    }
+}
+
+/// The value of `object` if its tempids resolve as in `found`.
+fn likely_value(object: &Object, found: &FxHashMap<Temp, EntityId>) -> Option<Value> {
+    let reference = |temp: &Temp| found.get(temp).copied().map(Value::Ref);
+    let slot = |slot: &TupleSlot| match slot {
+        TupleSlot::Value(value) => Some(value.clone()),
+        TupleSlot::Temp(temp) => reference(temp).map(Some),
+    };
+    match object {
+        Object::Value(value) => Some(value.clone()),
+        Object::Temp(temp) => reference(temp),
+        Object::Tuple(slots) => {
+            Some(Value::Tuple(slots.iter().map(slot).collect::<Option<Vec<_>>>()?.into()))
+        }
+    }
+}
+
 struct Unifier<'a> {
     db: &'a Db,
+    holders: Holders<'a>,
     ops: &'a [Op],
     paths: &'a Paths,
     temps: &'a mut Temps,
@@ -70,7 +107,8 @@ impl Unifier<'_> {
             let other = *other;
             return if op.added { self.unite(root, other, op) } else { Ok(()) };
         }
-        let found = if open { None } else { self.db.lookup(op.a, &key.1.as_ref())? };
+        let ops = self.ops;
+        let found = if open { None } else { self.holders.get(op.a, &key.1, |it| look_ahead(it, ops))? };
         match found {
             Some(e) => self.bind(root, e, op),
             None if op.added => {

@@ -3,6 +3,8 @@
 //! Only the present state counts, so a change that was itself undone is not a conflict. Every fact is read through the
 //! caller's policy, so a hidden one is neither named nor noticed.
 
+use std::cell::Cell;
+
 use annals_edn::{Error, Subcode};
 use rustc_hash::FxHashSet;
 
@@ -17,6 +19,7 @@ use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::datoms::value::Value;
 use crate::excision::TERMS;
 use crate::schema::Cardinality;
+use crate::tx::ahead::each;
 use crate::tx::functions::Caller;
 use crate::tx::refusal::{attribute_name, show_value};
 use crate::tx::settle::members;
@@ -52,7 +55,7 @@ struct ConflictSearch<'a> {
     /// the part of db-before that the caller can read
     db: &'a Db,
     /// the facts that the transaction asserted
-    asserted: FxHashSet<(EntityId, AttrId, &'a Value)>,
+    asserted: &'a FxHashSet<(EntityId, AttrId, &'a Value)>,
     found: Vec<Conflict>,
     undecided: Vec<UndecidedEntity>,
     exclusive: Vec<EntityId>,
@@ -64,14 +67,8 @@ struct ConflictSearch<'a> {
 /// `REVERT_CONFLICT`, `NOT_REVERTIBLE`, `CANCELLED`, and store errors.
 pub(super) fn check(revert: &Revert, whole: &Db, caller: &Caller<'_>) -> Result<Vec<EntityId>> {
     let asserted = revert.changes.iter().filter(|datom| datom.added);
-    let mut search = ConflictSearch {
-        revert,
-        db: caller.readable(whole),
-        asserted: asserted.map(|datom| (datom.e, datom.a, &datom.v)).collect(),
-        found: Vec::new(),
-        undecided: Vec::new(),
-        exclusive: Vec::new(),
-    };
+    let asserted = asserted.map(|datom| (datom.e, datom.a, &datom.v)).collect();
+    let mut search = ConflictSearch::new(revert, caller.readable(whole), &asserted);
     search.each(revert.fields(), ConflictSearch::check_field)?;
     search.each(revert.changes.chunk_by(|x, y| x.e == y.e), ConflictSearch::check_entity)?;
     search.each(revert.restored(), ConflictSearch::check_owners)?;
@@ -84,20 +81,35 @@ pub(super) fn check(revert: &Revert, whole: &Db, caller: &Caller<'_>) -> Result<
     if search.found.is_empty() { Ok(search.exclusive) } else { Err(search.error()?) }
 }
 
-impl ConflictSearch<'_> {
+impl<'a> ConflictSearch<'a> {
+    fn new(revert: &'a Revert, db: &'a Db, asserted: &'a FxHashSet<(EntityId, AttrId, &'a Value)>) -> Self {
+        ConflictSearch {
+            revert,
+            db,
+            asserted,
+            found: Vec::new(),
+            undecided: Vec::new(),
+            exclusive: Vec::new(),
+        }
+    }
+
     /// Checks `items` until enough conflicts are known.
-    fn each<X>(
+    fn each<X: Copy>(
         &mut self,
         items: impl Iterator<Item = X>,
         check: impl Fn(&mut Self, X) -> Result<()>,
     ) -> Result<()> {
-        for item in items {
-            if self.found.len() > MAX_NAMED {
-                break;
+        let ConflictSearch { revert, db, asserted, .. } = *self;
+        let is_open = Cell::new(true);
+        let hint = |item: &X| {
+            if is_open.get() {
+                drop(check(&mut ConflictSearch::new(revert, db, asserted), *item));
             }
-            check(self, item)?;
-        }
-        Ok(())
+        };
+        each(db, items, hint, |item| {
+            is_open.set(self.found.len() <= MAX_NAMED);
+            if is_open.get() { check(self, item) } else { Ok(()) }
+        })
     }
 
     /// The values of one attribute of one entity must be as the transaction left them.

@@ -12,6 +12,7 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::ValueRef;
 use crate::schema::bootstrap::attr;
+use crate::tx::ahead::each;
 
 /// Those of `entities` that had a fact both before and after transaction `t`, as far as `readable` shows.
 ///
@@ -24,13 +25,17 @@ pub(super) fn with_older_facts(
 ) -> Result<FxHashSet<EntityId>> {
     let after = readable.as_of(t);
     let (mut older, mut unknown) = (FxHashSet::default(), FxHashSet::default());
-    for e in entities {
-        if find_fact(&after, e, |fact| fact.t < t)? {
-            older.insert(e);
-        } else {
-            unknown.insert(e);
-        }
-    }
+    let has_older = |e| find_fact(&after, e, |fact| fact.t < t);
+    each(
+        readable,
+        entities,
+        |e| drop(has_older(*e)),
+        |e| {
+            let set = if has_older(e)? { &mut older } else { &mut unknown };
+            set.insert(e);
+            Ok(())
+        },
+    )?;
     if !unknown.is_empty() && may_have_dropped_facts(whole, t)? {
         let facts = readable.shown(ended_older_facts(whole, t, unknown)?)?;
         older.extend(facts.into_iter().map(|fact| fact.e));

@@ -12,6 +12,7 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::value::Value;
 use crate::schema::{Schema, TupleKind};
+use crate::tx::ahead::each;
 
 /// The composites that a transaction touches.
 pub(super) struct TouchedComposites {
@@ -50,21 +51,30 @@ impl TouchedComposites {
         self.touched.dedup();
         let t = T(db.basis().0 + 1);
         let mut changes = Vec::new();
-        for (e, composite) in self.touched {
+        let values = |(e, composite): (EntityId, AttrId)| -> Result<_> {
             let before = if fresh.has(e) { None } else { current(db, e, composite)? };
-            let after = after(db, fresh, datoms, e, members(db.schema(), composite))?;
-            // A decimal that changes only its scale is the same value, but prints differently.
-            let same = match (&before, &after) {
-                (Some(before), Some(after)) => before.cmp_index(after).is_eq(),
-                (before, after) => before.is_none() && after.is_none(),
-            };
-            if same {
-                continue;
-            }
-            let mut change = |v, added| changes.push(Datom { e, a: composite, v, t, added });
-            before.into_iter().for_each(|v| change(v, false));
-            after.into_iter().for_each(|v| change(v, true));
-        }
+            Ok((before, after(db, fresh, datoms, e, members(db.schema(), composite))?))
+        };
+        each(
+            db,
+            self.touched,
+            |touched| drop(values(*touched)),
+            |(e, composite)| {
+                let (before, after) = values((e, composite))?;
+                // A decimal that changes only its scale is the same value, but prints differently.
+                let same = match (&before, &after) {
+                    (Some(before), Some(after)) => before.cmp_index(after).is_eq(),
+                    (before, after) => before.is_none() && after.is_none(),
+                };
+                if same {
+                    return Ok(());
+                }
+                let mut change = |v, added| changes.push(Datom { e, a: composite, v, t, added });
+                before.into_iter().for_each(|v| change(v, false));
+                after.into_iter().for_each(|v| change(v, true));
+                Ok(())
+            },
+        )?;
         if !changes.is_empty() {
             datoms.extend(changes);
             super::sort(datoms);

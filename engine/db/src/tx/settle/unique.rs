@@ -10,6 +10,7 @@ use crate::database::Db;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
+use crate::tx::ahead::Holders;
 use crate::tx::op::NewKeys;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
@@ -32,20 +33,20 @@ pub(in crate::tx) fn check(
     };
     let mut refusals = Refusals::default();
     let mut holders: FxHashMap<(AttrId, &Value), EntityId> = FxHashMap::default();
-    let mut last = (AttrId(u32::MAX), false);
-    for datom in datoms.iter().filter(|datom| datom.added) {
-        if datom.a != last.0 {
-            let unique = db.schema().attribute(datom.a).is_some_and(|attribute| attribute.unique.is_some());
-            last = (datom.a, unique);
-        }
-        if !last.1 {
-            continue;
-        }
+    let mut before = Holders::new(db);
+    // Upsert has already found these identity values to be new.
+    let is_new = |datom: &Datom| !new_keys.is_empty() && new_keys.contains_key(&(datom.a, datom.v.clone()));
+    let look_ahead = |before: &mut Holders<'_>| {
+        let unknown = unique_assertions(db, datoms).filter(|datom| !is_new(datom));
+        before.look_up_all(&Vec::from_iter(unknown.map(|datom| (datom.a, datom.v.clone()))));
+    };
+    for datom in unique_assertions(db, datoms) {
         if let Some(holder) = holders.insert((datom.a, &datom.v), datom.e) {
             refusals.note(conflict(datom, holder))?;
             continue;
         }
-        if let Some(holder) = holder_before(db, datom, new_keys)?
+        if !is_new(datom)
+            && let Some(holder) = before.get(datom.a, &datom.v, look_ahead)?
             && holder != datom.e
             && !is_retracted(datoms, holder, datom)
         {
@@ -55,12 +56,14 @@ pub(in crate::tx) fn check(
     refusals.finish()
 }
 
-/// The entity that has the value in db-before. Skips the identity values that upsert already found to be new.
-fn holder_before(db: &Db, datom: &Datom, new_keys: &NewKeys) -> Result<Option<EntityId>> {
-    if !new_keys.is_empty() && new_keys.contains_key(&(datom.a, datom.v.clone())) {
-        return Ok(None);
-    }
-    db.lookup(datom.a, &datom.v.as_ref())
+fn unique_assertions<'a>(db: &'a Db, datoms: &'a [Datom]) -> impl Iterator<Item = &'a Datom> {
+    let mut last = (AttrId(u32::MAX), false);
+    datoms.iter().filter(|datom| datom.added).filter(move |datom| {
+        if datom.a != last.0 {
+            last = (datom.a, db.schema().attribute(datom.a).is_some_and(|it| it.unique.is_some()));
+        }
+        last.1
+    })
 }
 
 /// Whether the transaction retracts the value from `holder`.

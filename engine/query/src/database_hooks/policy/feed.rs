@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
+use annals_db::internal::{overlapped, ranges_ahead};
 use annals_db::{
     Actor, AttrId, Attribute, Batch, Columns, Datom, Db, EntityId, Keyword, Partition, Range, T, TxBody,
     Value, ValueRef,
@@ -331,9 +332,9 @@ fn affected(reads: &Reads, db: &Db, body: &TxBody) -> Result<BTreeSet<EntityId>,
 /// The assertions in `db` that `retractions` end.
 fn assertions(db: &Db, retractions: &[Datom]) -> Result<Vec<Datom>, Error> {
     let mut found = Vec::new();
-    for datom in retractions {
-        let asserted = db.holds(datom.e, datom.a, &datom.v.as_ref())?;
-        found.extend(asserted.map(|t| Datom { t, added: true, ..datom.clone() }));
+    let ts = overlapped(retractions, |datom| db.holds(datom.e, datom.a, &datom.v.as_ref()));
+    for (datom, asserted) in retractions.iter().zip(ts) {
+        found.extend(asserted?.map(|t| Datom { t, added: true, ..datom.clone() }));
     }
     Ok(found)
 }
@@ -347,8 +348,9 @@ fn changes_verdicts(
 ) -> Result<bool, Error> {
     let retractions = body.datoms.iter().filter(|datom| !datom.added);
     let retracted: FxHashSet<_> = retractions.map(|datom| (datom.e, datom.a, &datom.v)).collect();
-    let mut batch = Batch::new(None);
-    for &e in entities {
+    let (mut batch, mut ahead) = (Batch::new(None), ranges_ahead(db));
+    for (number, &e) in entities.iter().enumerate() {
+        ahead.advance(number, || entities.iter().map(|e| Range::entity(*e)).enumerate().skip(number));
         let (mut scan, mut facts) = (db.scan(&Range::entity(e), Columns::ALL), Vec::new());
         while facts.len() < MAX_COMPARED_FACTS && scan.next(&mut batch)? {
             let fact = |row: usize| {

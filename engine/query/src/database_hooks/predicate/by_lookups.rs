@@ -9,6 +9,7 @@ mod bind;
 use std::cmp::Ordering;
 use std::ops::{Bound, Range as Rows};
 
+use annals_db::internal::{overlapped, to_the_end};
 use annals_db::{AttrId, Batch, Column, Columns, Db, EntityId, Index, Key, Range, Value, ValueRef};
 use annals_edn::Error;
 use smallvec::SmallVec;
@@ -112,7 +113,7 @@ impl Test {
     /// Whether each of `keys` passes. They must be distinct and ascending.
     pub(super) fn select(&self, on: Lookups<'_>, keys: &[u64]) -> Result<Vec<bool>, Error> {
         if keys.len() <= FEW_KEYS {
-            return keys.iter().map(|key| self.holds(on, *key)).collect();
+            return overlapped(keys, |key| self.holds(on, **key)).collect();
         }
         match self {
             Test::Const(verdict) => Ok(vec![*verdict; keys.len()]),
@@ -165,7 +166,7 @@ impl HasValue {
             return Ok(verdicts);
         }
         if self.is_search() && db.avet_is_whole(self.a) {
-            return keys.iter().map(|e| self.holds(db, *e)).collect();
+            return overlapped(keys, |e| self.holds(db, **e)).collect();
         }
         let probe = db.probe_entities(self.a, keys, false)?;
         let rows = 0..probe.input.len() as u32;
@@ -201,7 +202,7 @@ impl HasValue {
         }
         let (mut verdicts, mut batch) = (vec![false; keys.len()], Batch::new(None));
         for range in &ranges {
-            let mut scan = db.scan(range, Columns::E);
+            let mut scan = to_the_end(db.scan(range, Columns::E));
             while scan.next(&mut batch)? {
                 mark(keys, &batch.e, &mut verdicts);
             }

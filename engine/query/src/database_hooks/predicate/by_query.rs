@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use annals_db::internal::unless_missed;
 use annals_db::range::BATCH_ROWS;
 use annals_db::{Batch, Column, Columns, Value};
 use annals_edn::{Code, Error};
@@ -127,7 +128,7 @@ impl Run<'_> {
     /// Sets `keep` for `rows`. If failures are hidden, a batch that fails is bisected until the failing rows are found,
     /// so that a verdict does not depend on the other rows.
     fn decide(&self, rows: &[usize], keep: &mut [bool]) -> Result<(), Error> {
-        let error = match self.satisfying(rows) {
+        let error = match unless_missed(self.satisfying(rows)) {
             Ok(found) => {
                 found.into_iter().for_each(|row| keep[row] = true);
                 return Ok(());

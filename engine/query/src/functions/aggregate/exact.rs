@@ -17,6 +17,7 @@ const LIMBS: usize = 136;
 const MAX_UNCARRIED: u32 = 1 << 30;
 
 /// The exact sum.
+#[derive(Clone)]
 pub(super) struct Exact {
     limbs: [i64; LIMBS],
     uncarried: u32,

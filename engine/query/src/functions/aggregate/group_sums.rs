@@ -3,6 +3,8 @@
 //! Numbers of the first type seen are added as 128-bit integers. Numbers of other types, and those that do not fit, go
 //! into a general sum for the group. Both sums are exact, so the result does not depend on the split or on the order.
 
+use std::ops::Range;
+
 use annals_db::{Column, Decimal};
 use annals_edn::Error;
 use bigdecimal::BigDecimal;
@@ -41,6 +43,36 @@ enum Unit {
 }
 
 impl GroupSums {
+    /// The sums of ranges of `values`, as differences of running sums; `None` unless they have one unit and fit.
+    pub(super) fn of_frames(values: &FrameColumn, frames: &[Range<u32>]) -> Option<GroupSums> {
+        fn running(words: impl ExactSizeIterator<Item = Option<i128>>) -> Option<Vec<i128>> {
+            let (mut sums, mut sum) = (Vec::with_capacity(words.len() + 1), 0_i128);
+            sums.push(sum);
+            for word in words {
+                sum = sum.checked_add(word?)?;
+                sums.push(sum);
+            }
+            Some(sums)
+        }
+        let (unit, scale, sums) = match values {
+            FrameColumn::Data(Stored(Column::Long(x))) => {
+                (Unit::Long, 0, running(x.iter().map(|x| Some((*x).into())))?)
+            }
+            FrameColumn::Data(Stored(Column::Double(x))) => {
+                let point = FixedPoint::near(x);
+                (Unit::Double(point), 0, running(x.iter().map(|x| point.number(*x)))?)
+            }
+            FrameColumn::Decimals(x) => {
+                (Unit::Decimal, x.common_scale()?, running(x.rows().iter().map(|x| Some(x.digits().into())))?)
+            }
+            _ => return None,
+        };
+        let sum = |frame: &Range<u32>| sums[frame.end as usize].checked_sub(sums[frame.start as usize]);
+        let (words, scales) =
+            (frames.iter().map(sum).collect::<Option<_>>()?, vec![scale as u8; frames.len()]);
+        Some(GroupSums { unit: Some(unit), words, scales, ..GroupSums::default() })
+    }
+
     /// Adds a batch.
     ///
     /// # Errors

@@ -13,6 +13,8 @@ use super::group_distinct::GroupDistinct;
 use super::group_extremes::improve;
 use super::group_medians::medians;
 use super::group_sums::GroupSums;
+use super::percentile::{doubles, percentile};
+use super::present::PresentValues;
 use crate::batches::frame::{FrameColumn, append_col};
 use crate::batches::key_table::RowGroups;
 use crate::batches::pace::Check;
@@ -49,6 +51,8 @@ enum Kept {
     CountDistinct(GroupDistinct),
     /// for an aggregate that needs all values at once
     All(HeldValues, Aggregate),
+    Percentile(HeldValues, f64),
+    Present(Box<PresentValues>),
 }
 
 /// Values, and the group of each.
@@ -74,6 +78,16 @@ impl Accumulator {
             Some(Aggregate::CountDistinct) => Kept::CountDistinct(GroupDistinct::new()),
             Some(other) => Kept::All(HeldValues::default(), other),
         })
+    }
+
+    /// Creates the state for the percentile at `fraction`.
+    pub(crate) fn percentile(fraction: f64) -> Accumulator {
+        Accumulator(Kept::Percentile(HeldValues::default(), fraction))
+    }
+
+    /// The same aggregate of the values that are not nil. A group that has none gets `empty`.
+    pub(crate) fn skipping_nil(self, empty: Datum) -> Accumulator {
+        Accumulator(Kept::Present(Box::new(PresentValues::new(self, empty))))
     }
 
     /// The value of each group, if this is a grouping column.
@@ -105,7 +119,10 @@ impl Accumulator {
                 improve(best, values, rows, *wanted);
             }
             Kept::CountDistinct(distinct) => distinct.add(values, rows)?,
-            Kept::All(held, _) => held.add(values.clone(), rows.ids.iter().copied()),
+            Kept::All(held, _) | Kept::Percentile(held, _) => {
+                held.add(values.clone(), rows.ids.iter().copied())
+            }
+            Kept::Present(present) => present.add(values, rows)?,
         }
         Ok(())
     }
@@ -123,7 +140,9 @@ impl Accumulator {
         match (&mut self.0, other.0) {
             (_, Kept::Key(values) | Kept::Extreme(values, _)) => self.add(&values, rows)?,
             (Kept::CountDistinct(mine), Kept::CountDistinct(theirs)) => mine.merge(&theirs, rows)?,
-            (Kept::All(mine, _), Kept::All(theirs, _)) => {
+            (Kept::Present(mine), Kept::Present(theirs)) => mine.merge(*theirs, rows)?,
+            (Kept::All(mine, _), Kept::All(theirs, _))
+            | (Kept::Percentile(mine, _), Kept::Percentile(theirs, _)) => {
                 mine.add(theirs.values, theirs.ids.iter().map(|group| rows.ids[*group as usize]))
             }
             (Kept::Sums { sums, .. }, Kept::Sums { sums: theirs, .. }) => sums.merge(theirs, counts, rows),
@@ -153,6 +172,8 @@ impl Accumulator {
             Kept::Sums { sums, means } => sums.finish(counts, means, check)?,
             Kept::CountDistinct(distinct) => distinct.counts(counts.len()).into(),
             Kept::All(held, aggregate) => FrameColumn::Data(held.answers(aggregate, counts, of_one, check)?),
+            Kept::Percentile(held, fraction) => held.percentiles(fraction, counts.len(), check)?,
+            Kept::Present(present) => present.finish(counts.len(), of_one, check)?,
         })
     }
 
@@ -163,7 +184,10 @@ impl Accumulator {
             Kept::Count => 0,
             Kept::Sums { sums, .. } => sums.bytes(),
             Kept::CountDistinct(distinct) => distinct.bytes(),
-            Kept::All(held, _) => held.values.bytes().max(size_of_val(&held.ids[..])),
+            Kept::All(held, _) | Kept::Percentile(held, _) => {
+                held.values.bytes().max(size_of_val(&held.ids[..]))
+            }
+            Kept::Present(present) => present.bytes(),
         }
     }
 }
@@ -172,6 +196,16 @@ impl HeldValues {
     fn add(&mut self, values: FrameColumn, ids: impl ExactSizeIterator<Item = u32>) {
         append_col(&mut self.values, self.ids.len(), values, ids.len());
         self.ids.extend(ids);
+    }
+
+    fn percentiles(&self, fraction: f64, groups: usize, check: Check<'_>) -> Result<FrameColumn, Error> {
+        let (values, rows) =
+            (doubles(&self.values, self.ids.len(), check)?, RowGroups::new(&self.ids, groups, check)?);
+        let of_group = |group: u32| {
+            let mut values = Vec::from_iter(rows.of(group).iter().map(|row| values[*row as usize]));
+            check(values.len()).map(|()| percentile(&mut values, fraction))
+        };
+        Ok(Column::Double((0..groups as u32).map(of_group).collect::<Result<_, _>>()?).into())
     }
 
     fn answers(
@@ -205,8 +239,7 @@ impl HeldValues {
             check(rows.len())?;
             match (aggregate, &self.values) {
                 (Aggregate::MinN(n) | Aggregate::MaxN(n), values) if rows.len() as u64 > n => {
-                    let key =
-                        SortKey { column: 0, descending: aggregate == Aggregate::MaxN(n), compared: true };
+                    let key = SortKey::compared(0, aggregate == Aggregate::MaxN(n));
                     let first = sort::candidates(&[values.gather(rows)], rows.len(), &[key], n as usize);
                     let first = first.map(|first| Vec::from_iter(first.iter().map(|at| rows[*at as usize])));
                     by_itself(first.as_deref().unwrap_or(rows))

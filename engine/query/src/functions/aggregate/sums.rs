@@ -13,7 +13,7 @@ use crate::values::datum::{Datum, DatumColumn};
 use crate::values::number::{Number, overflow};
 
 /// The sum of a group, by kinds of number.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Sums {
     pub count: u64,
     /// longs
@@ -119,7 +119,7 @@ impl Sums {
 const SCALES: usize = 4;
 
 /// A sum of decimals. Those with the same scale, such as amounts of money, are added as integers.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Decimals {
     /// a scale and the sum of its unscaled values
     scaled: SmallVec<[(i64, i128); 2]>,

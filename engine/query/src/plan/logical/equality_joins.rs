@@ -18,17 +18,22 @@ type VariableTypes = FxHashMap<VarId, ValueType>;
 /// Rewrites the equalities of `logic`, including those inside `not` and `or`. Recursive rules are not changed.
 pub(crate) fn join(logic: &mut LogicalPlan) {
     let mut main = std::mem::take(&mut logic.main);
-    conjunction(logic, &mut main, &VariableTypes::default());
-    logic.main = main;
+    let mut stages = std::mem::take(&mut logic.stages);
+    let mut types = VariableTypes::default();
+    for nodes in [&mut main].into_iter().chain(stages.iter_mut().map(|stage| &mut stage.nodes)) {
+        types = conjunction(logic, nodes, &types);
+    }
+    (logic.main, logic.stages) = (main, stages);
 }
 
-fn conjunction(logic: &mut LogicalPlan, nodes: &mut Conjunction, outer: &VariableTypes) {
+/// Returns the types of the variables after `nodes`.
+fn conjunction(logic: &mut LogicalPlan, nodes: &mut Conjunction, outer: &VariableTypes) -> VariableTypes {
     let mut types = outer.clone();
     types.extend(nodes.iter().filter_map(value_of));
     for at in 0..nodes.len() {
         match &mut nodes[at] {
-            Node::Not(not) => conjunction(logic, &mut not.body, &types),
-            Node::Or(or) => or.branches.iter_mut().for_each(|branch| conjunction(logic, branch, &types)),
+            Node::Not(not) => _ = conjunction(logic, &mut not.body, &types),
+            Node::Or(or) => or.branches.iter_mut().for_each(|branch| _ = conjunction(logic, branch, &types)),
             Node::Filter(call) => {
                 if let Some((x, y)) = sides(call) {
                     equality(logic, nodes, at, &types, x, y);
@@ -37,6 +42,7 @@ fn conjunction(logic: &mut LogicalPlan, nodes: &mut Conjunction, outer: &Variabl
             _ => {}
         }
     }
+    types
 }
 
 /// Replaces the equality of `x` and `y` at index `at` with a join, if possible.

@@ -1,8 +1,11 @@
 //! Lowers a validated query to its logical form. Constants become variables, non-recursive rules are inlined, and
-//! identifiers are resolved ([`names`]). [`binding`] computes the variables that clauses require and bind.
+//! identifiers are resolved ([`names`]). [`binding`] computes the variables that clauses require and bind. [`inputs`]
+//! lowers `:in` and `given`, and [`stages`] splits the clauses at windows.
 
 mod binding;
+mod inputs;
 mod names;
+mod stages;
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -13,41 +16,37 @@ use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::{
-    AttributeLookup, AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, InputPattern,
-    LogicalPlan, Node, NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam,
-    TableDelta, TableNode, TuplePattern, WrittenClause, rewrite,
+    AttributeLookup, AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, LogicalPlan,
+    Node, NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam, TableDelta,
+    TableNode, TuplePattern, WrittenClause, rewrite,
 };
 use crate::functions::{Function, no_transactions};
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
+use crate::syntax::check::nullable::Nullable;
 use crate::syntax::check::{CheckedQuery, Given, Identifier};
+use crate::syntax::constructs::with_inner_joins;
 use crate::values::variable::{VarId, VarSet};
-use names::{OuterNames, has_bigint, takes_ids_or_numbers};
+use names::{has_bigint, takes_ids_or_numbers};
 
 /// The maximum number of clauses in a query after its rules are inlined.
 const MAX_EXPANDED_CLAUSES: usize = 10_000;
 
-/// Lowers `checked`. `databases` is indexed by source number.
+/// The properties of the arguments that a logical form depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct KnownArguments<'a> {
+    /// by source number
+    pub databases: &'a [Option<&'a Db>],
+    /// whether an input is nil
+    pub is_nil: &'a dyn Fn(usize) -> bool,
+}
+
+/// Lowers `checked`. Unless `optimistic`, it assumes nothing else about the arguments, as [`LogicalPlan::fallback`] does.
 ///
 /// # Errors
 /// `NOT_AN_ENTITY` for unknown attributes, `QUERY_TOO_COMPLEX` if rules expand to too many clauses.
-pub(crate) fn lower(checked: &CheckedQuery, databases: &[Option<&Db>]) -> Result<LogicalPlan, Error> {
-    lower_with(checked, databases, true)
-}
-
-/// As [`lower`], without assumptions about the arguments: the form for [`LogicalPlan::fallback`].
-///
-/// # Errors
-/// As [`lower`].
-pub(crate) fn lower_fallback(
+pub(crate) fn lower(
     checked: &CheckedQuery,
-    databases: &[Option<&Db>],
-) -> Result<LogicalPlan, Error> {
-    lower_with(checked, databases, false)
-}
-
-fn lower_with(
-    checked: &CheckedQuery,
-    databases: &[Option<&Db>],
+    KnownArguments { databases, is_nil }: KnownArguments<'_>,
     optimistic: bool,
 ) -> Result<LogicalPlan, Error> {
     let query = &checked.query;
@@ -60,6 +59,7 @@ fn lower_with(
         width: query.vars.len() as u32,
         consts: FxHashMap::default(),
         fixed: Vec::new(),
+        guards: FxHashMap::default(),
         bigints: VarSet::default(),
         written: Vec::with_capacity(query.clauses.len()),
         names: FxHashMap::default(),
@@ -70,15 +70,22 @@ fn lower_with(
         calls: 0,
         lookups: RefCell::default(),
     };
-    let mut main = lowering.inputs();
-    let scope = Scope { names: FxHashMap::default(), caller: SourceId::CALLER, open: true };
-    for clause in &query.clauses {
-        lowering.clause(clause, &scope, &mut main)?;
-    }
-    lowering.resolve_names(&mut main, &OuterNames::default());
+    let nullable = Nullable::of(checked);
+    let inputs = lowering.inputs(&nullable.inputs, is_nil);
+    let (main, stages) = lowering.stages(inputs)?;
     let (width, lookups) = (lowering.width as usize, lowering.lookups.take());
     let Lowering { fixed, written, names, .. } = lowering;
-    let mut logic = LogicalPlan { main, width, fixed, written, names, lookups, ..LogicalPlan::default() };
+    let mut logic = LogicalPlan {
+        main,
+        stages,
+        nullable,
+        width,
+        fixed,
+        written,
+        names,
+        lookups,
+        ..LogicalPlan::default()
+    };
     rewrite::rewrite(&mut logic, query, databases, optimistic);
     Ok(logic)
 }
@@ -93,6 +100,8 @@ struct Lowering<'a> {
     width: u32,
     consts: FxHashMap<ConstId, VarId>,
     fixed: Vec<(VarId, Fixed)>,
+    /// the variables of the optional inputs, and whether each is present
+    guards: FxHashMap<VarId, bool>,
     /// inputs and constants that may be or contain bigints
     bigints: VarSet,
     written: Vec<WrittenClause>,
@@ -129,59 +138,6 @@ impl Lowering<'_> {
     fn fresh(&mut self) -> VarId {
         self.width += 1;
         VarId(self.width - 1)
-    }
-
-    /// Lowers the inputs. Single values become fixed variables, and the rest become nodes.
-    fn inputs(&mut self) -> Conjunction {
-        let mut nodes = Conjunction::new();
-        for (input, form) in self.query.inputs.iter().enumerate() {
-            let ast::Input::Binding(binding, _) = form else { continue };
-            match binding {
-                Binding::Blank => {}
-                Binding::Scalar(var) => self.fix(*var, Fixed::Input(input, None), &mut nodes),
-                Binding::Tuple(slots) => self.tuple_input(input, slots, &mut nodes),
-                Binding::Collection(var) => {
-                    nodes.push(self.rows_input(input, vec![*var], true));
-                }
-                Binding::Relation(slots) => {
-                    let slots = self.distinct_terms(slots.clone(), &mut nodes);
-                    nodes.push(self.rows_input(input, slots, false));
-                }
-            }
-        }
-        nodes
-    }
-
-    fn tuple_input(&mut self, input: usize, slots: &[Option<VarId>], nodes: &mut Conjunction) {
-        let slots = self.distinct_terms(slots.to_vec(), nodes);
-        for (slot, var) in slots.into_iter().enumerate() {
-            if let Some(var) = var {
-                self.fix(var, Fixed::Input(input, Some(slot)), nodes);
-            }
-        }
-    }
-
-    /// Registers `var` and its resolved forms as fixed variables.
-    fn fix(&mut self, var: VarId, value: Fixed, nodes: &mut Conjunction) {
-        if self.fixed.iter().any(|(known, _)| *known == var) {
-            let twin = self.fresh();
-            nodes.push(Node::Same(var, twin));
-            return self.fixed.push((twin, value));
-        }
-        self.fixed.push((var, value));
-        self.bigints.add(var);
-        let given = self.given.iter().enumerate().filter(|(_, given)| given.given == var);
-        self.fixed.extend(given.map(|(i, given)| (given.resolved, Fixed::Given(i))));
-    }
-
-    fn rows_input(&mut self, input: usize, slots: Vec<Option<VarId>>, collection: bool) -> Node {
-        self.bigints.extend(slots.iter().flatten().copied());
-        let mut resolved = Vec::new();
-        for (slot, var) in slots.iter().enumerate() {
-            let given = self.given.iter().enumerate().filter(|(_, given)| Some(given.given) == *var);
-            resolved.extend(given.map(|(i, given)| (slot, i, given.resolved)));
-        }
-        Node::Rows(InputPattern { input, slots, collection, resolved })
     }
 
     /// Replaces each repeated occurrence of a variable with a fresh variable and an equality.
@@ -271,15 +227,11 @@ impl Lowering<'_> {
 
     fn conj(&mut self, clauses: &[Clause], scope: &mut Scope) -> Result<Conjunction, Error> {
         let mut out = Conjunction::new();
-        for clause in clauses {
+        for clause in with_inner_joins(clauses).iter() {
             self.clause_in(clause, scope, &mut out)?;
         }
+        inputs::drop_absent_filters(&mut out);
         Ok(out)
-    }
-
-    fn clause(&mut self, clause: &Clause, scope: &Scope, out: &mut Conjunction) -> Result<(), Error> {
-        let mut scope = Scope { names: scope.names.clone(), caller: scope.caller, open: scope.open };
-        self.clause_in(clause, &mut scope, out)
     }
 
     fn clause_in(&mut self, clause: &Clause, scope: &mut Scope, out: &mut Conjunction) -> Result<(), Error> {
@@ -308,6 +260,7 @@ impl Lowering<'_> {
                 out.push(Node::Not(NotNode { join, body, origin }));
                 Ok(())
             }
+            Clause::Or(or) if let Some(parts) = or.as_given() => self.given(or, parts, scope, out),
             Clause::Or(or) => self.or(or, scope, out),
             Clause::Rule(call) => self.rule(call, scope, out),
         }

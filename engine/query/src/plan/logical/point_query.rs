@@ -9,7 +9,7 @@ use crate::values::variable::VarSet;
 /// True when every pattern of `logic` is reached from a fixed entity or a fixed unique value. In a history view, an
 /// entity has any number of versions.
 pub(crate) fn is_point(logic: &LogicalPlan) -> bool {
-    if logic.reads_history {
+    if logic.reads_history || !logic.stages.is_empty() {
         return false;
     }
     let mut known: VarSet = logic.fixed.iter().map(|(var, _)| *var).collect();

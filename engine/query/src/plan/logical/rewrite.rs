@@ -5,7 +5,7 @@
 //! [`comparisons`] normalizes spellings, [`disjunctions`] factors patterns out of
 //! an `or`, [`equality_joins`] turns equalities into joins, [`extremum`] isolates tests for a greater value,
 //! [`composites`] finds the tuples that order a page, and [`implied_bounds`] adds the comparisons that other clauses
-//! imply. Recursive rules are not rewritten.
+//! imply. Recursive rules are not rewritten, and after a window only equalities are.
 
 mod comparisons;
 mod composites;
@@ -53,7 +53,8 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     rewriter.apply_to_each(Optimization::TieBreaks, Rewriter::simplify_group_tests);
     rewriter.apply_to_each(Optimization::JoinPruning, |_, nodes, _| comparisons::prune_joins(nodes));
     rewriter.apply(Optimization::ExtremumIsolation, |it| {
-        extremum::isolate(&mut it.logic.main, &query.basis().into_iter().collect(), &it.fixed);
+        let outputs = it.logic.outputs(query).into_iter().collect();
+        extremum::isolate(&mut it.logic.main, &outputs, &it.fixed);
     });
     // From here on, nodes are only appended, so their indexes remain valid.
     rewriter.apply(Optimization::CompositePages, |it| it.find_composites(databases));

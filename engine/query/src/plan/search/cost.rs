@@ -152,6 +152,9 @@ impl Pricing<'_, '_> {
                 }
                 _ => plain(1.0, CALL_ROW),
             },
+            Node::Or(or) if let Some(parts) = or.as_optional() => {
+                vec![self.optional(or, parts, before, most)?]
+            }
             Node::Not(_) | Node::Or(_) if let Some(calls) = predicates(node, bound) => {
                 // If the node implies bounds, they have removed most of the rows that it rejects.
                 let is_bounding = node.vars().iter().any(|var| self.bounds.contains_key(&var));
@@ -496,7 +499,7 @@ pub(crate) fn passing(call: &Call, fixed: &VarSet, bounds: &RangeBounds) -> f64 
     match call.function {
         Function::Equal | Function::SameNumber => 0.1,
         Function::Compare(_) => 0.4,
-        Function::NotEqual => 0.95,
+        Function::NotEqual | Function::IS_PRESENT => 0.95,
         _ => 0.5,
     }
 }

@@ -8,7 +8,7 @@
 use annals_db::bootstrap::attr;
 use annals_edn::Error;
 
-use super::cost::{RangeBounds, value_bounds};
+use super::cost::{self, RangeBounds, value_bounds};
 use super::{JoinOrder, Search, SearchInput, Seeds};
 use crate::optimizations::Optimization;
 use crate::plan::logical::{AttributeTerm, CompositeOrder, DataPattern, LogicalPlan, Node};
@@ -101,6 +101,39 @@ impl Search<'_, '_> {
             Optimization::TimeOrder.count();
         }
         Ok(plans)
+    }
+
+    /// A page scan for the rows that have a sort key, with its nodes and their bounds, if that key is optional and the
+    /// other rows come last. Those are the rows of the same query with an inner join.
+    pub(super) fn present_page(
+        &mut self,
+        logic: &LogicalPlan,
+        out: &VarSet,
+        order: WantedOrder,
+    ) -> Result<Option<(Vec<Node>, RangeBounds, JoinOrder)>, Error> {
+        let with_key = |(at, node): (usize, &Node)| {
+            let Node::Or(or) = node else { return None };
+            let (body, outputs) = or.as_optional()?;
+            let has_key =
+                outputs.has(order.lead) && patterns(body).any(|pattern| pattern.v == Some(order.lead));
+            has_key.then(|| [&logic.main[..at], body, &logic.main[at + 1..]].concat())
+        };
+        let is_nil_last = order.rows.is_some() && order.compared && order.descending != order.nil_is_greatest;
+        let Some(main) = logic.main.iter().enumerate().filter(|_| is_nil_last).find_map(with_key) else {
+            return Ok(None);
+        };
+        let (inner, seeds) = (LogicalPlan { main, ..LogicalPlan::default() }, Seeds::unit());
+        let (nodes, bounds) = (inner.main.as_slice(), cost::bounds(&inner.main, &self.fixed, &self.ends));
+        let input =
+            SearchInput { nodes, groups: &[], bounds: &bounds, seeds: &seeds, out, lead: None, page: None };
+        let Some(complete) = self.best(input, f64::INFINITY)? else { return Ok(None) };
+        let is_scan = |page: &JoinOrder| matches!(page.page, Some((PageMethod::Scan, _)));
+        match self.pages(&inner, &bounds, out, order, &complete)?.into_iter().find(is_scan) {
+            Some(page) if !self.may_skip_too_many(nodes, &page, &complete)? => {
+                Ok(Some((inner.main, bounds, page)))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// The transaction whose instant is `var`. Instants never decrease, so rows in its order are in the order of `var`.
@@ -264,6 +297,7 @@ impl Search<'_, '_> {
             key: order.lead,
             is_by_transaction,
             descending: order.descending,
+            nil_is_greatest: order.nil_is_greatest,
             first,
             most,
             composite: None,

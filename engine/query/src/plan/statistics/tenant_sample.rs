@@ -6,6 +6,7 @@
 
 use std::ops::Bound;
 
+use annals_db::internal::unless_missed;
 use annals_db::range::Key;
 use annals_db::{
     AttrId, Attribute, Batch, Cardinality, Columns, CompactSort, Db, Direction, EntityId, Index, Range,
@@ -144,7 +145,11 @@ impl Statistics<'_> {
                 .filter_map(|node| Optimization::TenantSample.attempt(|| self.named_tenant(node)));
             named.take(MAX_TENANTS).map(|tenant| tenant.read(self.check)).collect()
         };
-        let tenants = self.tenants.get_or_init(sample).as_ref().map_err(Error::clone)?;
+        let tenants = match self.tenants.get() {
+            Some(known) => known,
+            None => unless_missed(Ok(sample())).map(|sampled| self.tenants.get_or_init(|| sampled))?,
+        };
+        let tenants = tenants.as_ref().map_err(Error::clone)?;
         Ok(tenants.iter().filter(move |tenant| tenant.source == source))
     }
 

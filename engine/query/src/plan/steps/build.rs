@@ -1,5 +1,8 @@
 //! Converts an order of nodes to steps. Decides which variables each step keeps, where duplicates are removed, and
-//! which pipelines are nested.
+//! which pipelines are nested. [`optional`] plans left joins, and [`windows`] the stages after the first.
+
+mod optional;
+mod windows;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -145,7 +148,7 @@ impl Search<'_, '_> {
         for node in picks.iter().map(|pick| &nodes[pick.node]) {
             match is_test {
                 true => at.distinct.add_test(node, self.facts(node)),
-                false => at.distinct.add(node, self.facts(node)),
+                false => self.add_dependencies(&mut at.distinct, node),
             }
             at.done.push(node);
             at.bound.join(&node.vars());
@@ -254,6 +257,7 @@ impl Search<'_, '_> {
                 StepKind::Bind(Arc::new(BindStep { call: call.clone(), binding: binding.clone(), by_entity }))
             }
             Node::Not(not) => self.not(not, at)?,
+            Node::Or(or) if let Some(parts) = or.as_optional() => self.optional(or, parts, at, needed)?,
             Node::Or(or) => self.or(or, at, needed)?,
             Node::Rule(rule) => self.rule(rule, at)?,
             Node::Table(table) => StepKind::Table(Arc::new(TableStep {

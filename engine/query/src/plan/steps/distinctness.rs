@@ -116,7 +116,11 @@ impl Distinctness {
     }
 
     /// Records that `left` functionally determines `right`.
-    fn rule(&mut self, left: impl IntoIterator<Item = VarId>, right: impl IntoIterator<Item = VarId>) {
+    pub(crate) fn rule(
+        &mut self,
+        left: impl IntoIterator<Item = VarId>,
+        right: impl IntoIterator<Item = VarId>,
+    ) {
         let mut left: VariableList = left.into_iter().filter(|var| !self.fixed.has(*var)).collect();
         left.compact().sort_unstable();
         left.dedup();

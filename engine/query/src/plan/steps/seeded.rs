@@ -30,10 +30,7 @@ impl Search<'_, '_> {
         keys: f64,
         out: &VarSet,
     ) -> Result<Pipeline, Error> {
-        let seeds = Seeds::rows(bound, keys.min(BATCH_ROWS as f64));
-        let outer = std::mem::replace(&mut self.batches, keys / seeds.rows);
-        let from_keys = self.pipeline(nodes, seeds.clone(), out)?;
-        self.batches = outer;
+        let (from_keys, seeds) = self.body_from_keys(nodes, bound, keys, out)?;
         let cost = from_keys.cost * keys / seeds.rows;
         let most = match &mut self.dice {
             Some(dice) => [0.0, f64::INFINITY][dice.roll(2)],
@@ -46,6 +43,21 @@ impl Search<'_, '_> {
         }
         let independent = self.independent(nodes, seeds, out, most)?;
         Ok(Optimization::IndependentBodies.attempt(|| independent).unwrap_or(from_keys))
+    }
+
+    /// As [`Search::body`], but always starts from the keys. Also returns the seeds of one batch.
+    pub(super) fn body_from_keys(
+        &mut self,
+        nodes: &[Node],
+        bound: VarSet,
+        keys: f64,
+        out: &VarSet,
+    ) -> Result<(Pipeline, Seeds), Error> {
+        let seeds = Seeds::rows(bound, keys.min(BATCH_ROWS as f64));
+        let outer = std::mem::replace(&mut self.batches, keys / seeds.rows);
+        let from_keys = self.pipeline(nodes, seeds.clone(), out)?;
+        self.batches = outer;
+        Ok((from_keys, seeds))
     }
 
     /// A hash join with the patterns of `nodes`, followed by the other nodes; `None` if its build side takes more than

@@ -10,11 +10,11 @@ use crate::functions::Aggregate;
 use crate::syntax::ast::{FindElem, Query};
 use crate::values::variable::{VarId, VarSet};
 
-/// The variables of an aggregating query that are only counted, or only in `:with`.
-pub(crate) fn unread(query: &Query) -> VarSet {
+/// The variables of an aggregating query that are only counted, or only in `:with`. A count reads a `nullable` one.
+pub(crate) fn unread(query: &Query, nullable: &VarSet) -> VarSet {
     let is_read = |elem: &&FindElem| !matches!(elem, FindElem::Aggregate { aggregate: Aggregate::Count, .. });
     let read: VarSet = query.find.elements.iter().filter(is_read).map(FindElem::var).collect();
-    query.basis().into_iter().filter(|var| !read.has(*var)).collect()
+    query.basis().into_iter().filter(|var| !read.has(*var) && !nullable.has(*var)).collect()
 }
 
 /// The same steps, which drop each of the `unread` variables after its last use.

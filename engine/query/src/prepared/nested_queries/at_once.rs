@@ -25,6 +25,7 @@ use crate::result::rows::Rows;
 use crate::result::shape::{Mode, ShapedPlan};
 use crate::run::budget::QueryCtx;
 use crate::syntax::ast::{At, Binding, Clause, FindElem, FindShape, Input, Query, Term, Var, VarId};
+use crate::syntax::constructs::has_windows;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -94,7 +95,10 @@ impl AtOnce {
         take: impl FnOnce(Rows<'_>) -> R,
     ) -> Result<Option<R>, Error> {
         let (Some(prepared), Some(input)) = (&self.prepared, self.varying.first()) else { return Ok(None) };
-        if !join_alike(&prepared.logic, *input, questions, &self.scaled) {
+        // One run has one plan, but whether an input is nil decides which clauses there are.
+        let has_nil =
+            |column: &DatumColumn| matches!(column, DatumColumn::Any(items) if items.contains(&Datum::Nil));
+        if questions.iter().any(has_nil) || !join_alike(&prepared.logic, *input, questions, &self.scaled) {
             return Ok(None);
         }
         let args = without(args, &self.varying);
@@ -217,8 +221,8 @@ impl Prepared {
 
 /// `query` with the inputs at `varying` as one relation, whose columns come first in the result.
 fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<Query> {
-    // The random seed depends on all arguments, so batching would change the result.
-    if query.find.elements.iter().any(is_random) {
+    // The random seed depends on all arguments, and a window on all rows, so batching would change the result.
+    if query.find.elements.iter().any(is_random) || has_windows(&query) {
         return None;
     }
     let var = |at: &usize| match query.inputs.get(*at) {

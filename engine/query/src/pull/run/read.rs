@@ -1,12 +1,13 @@
 //! The downward pass of a pull: reads the attributes of each level, and finds the entities of the next.
 
-use std::sync::Arc;
-
-use annals_db::{Attribute, Batch, Column, Columns, CompactSort, EntityId, Range, ValueRef};
-use annals_edn::{Code, Edn, Error};
+use annals_db::{Column, EntityId, ValueRef};
+use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
 
 use super::super::layout::{AttributeSlot, ReferencedEntities};
+use super::facts::Facts;
+use super::wildcard::{Entries, key};
 use super::{
     AttributeRead, ID, MAX_PULL_DEPTH, MAX_VISITED, NONE, PathStep, PullRun, PulledNode, SKIP, SlotRef,
     ValueDisplay, Visit,
@@ -15,11 +16,9 @@ use crate::batches::radix_sort;
 use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Wildcard};
 use crate::warnings::pulls::truncated;
 
-/// The number of entities read between two cancellation checks.
-const CHUNK: usize = 8192;
-
 /// The entities of a visit.
 struct VisitedEntities {
+    level: usize,
     /// distinct, ascending
     entities: Vec<u64>,
     /// the index of each node's entity; `None` if node `i` has entity `i`
@@ -35,25 +34,32 @@ struct Descent {
     parts: bool,
 }
 
-/// An attribute found by a wildcard, with the index of the entity of each value, and the values.
-type WildcardAttribute = (Arc<Attribute>, Vec<u32>, Column);
+/// The facts of the visits of one depth, in the order in which they are used.
+type FactStream<'s> = dyn Iterator<Item = Result<Facts, Error>> + 's;
 
 impl PullRun<'_, '_> {
     /// Reads everything that the pattern selects from `entities`, which must be ascending and distinct.
     pub(super) fn read(&mut self, entities: &[u64]) -> Result<(), Error> {
         let nodes = entities.iter().map(|&entity| self.root(0, entity)).collect();
-        self.visits.push(Visit { level: 0, nodes, read: Vec::new() });
+        self.visits.push(Visit { level: 0, nodes, read: Vec::new(), scanned: Vec::new() });
         let mut next = 0;
         while next < self.visits.len() {
             self.pull.check()?;
-            self.nodes += self.visits[next].nodes.len();
+            self.nodes += self.visits[next..].iter().map(|visit| visit.nodes.len()).sum::<usize>();
             if self.nodes > MAX_VISITED {
                 let message = format!("the pull exceeded the limit of {MAX_VISITED} entities");
                 return Err(Error::new(Code::PullTooDeep, message).hint("limit the recursion depth"));
             }
-            let read = self.visit(next)?;
-            self.visits[next].read = read;
-            next += 1;
+            let depth: SmallVec<[VisitedEntities; 2]> =
+                self.visits[next..].iter().map(VisitedEntities::of).collect();
+            let layout = self.layout;
+            let mut facts =
+                self.facts.read(depth.iter().map(|it| (&layout.levels[it.level], &it.entities[..])));
+            for keys in &depth {
+                let read = self.visit(next, keys, &mut facts)?;
+                self.visits[next].read = read;
+                next += 1;
+            }
         }
         Ok(())
     }
@@ -91,15 +97,17 @@ impl PullRun<'_, '_> {
         Ok(PulledNode { entity, path: self.steps.len() as u32 - 1, seen })
     }
 
-    fn visit(&mut self, at: usize) -> Result<Vec<AttributeRead>, Error> {
-        let level = self.visits[at].level;
-        let nodes = std::mem::take(&mut self.visits[at].nodes);
-        let (entities, of_node) = radix_sort::distinct(nodes.iter().map(|node| node.entity).collect());
-        let keys = VisitedEntities { entities, of_node };
+    fn visit(
+        &mut self,
+        at: usize,
+        keys: &VisitedEntities,
+        facts: &mut FactStream<'_>,
+    ) -> Result<Vec<AttributeRead>, Error> {
+        let (level, nodes) = (keys.level, std::mem::take(&mut self.visits[at].nodes));
         let mut read = Vec::with_capacity(self.layout.levels[level].slots.len());
         let mut recursive = 0;
         for slot in 0..self.layout.levels[level].slots.len() {
-            let found = self.slot(level, slot, &keys, &nodes, recursive)?;
+            let found = self.slot(slot, keys, &nodes, recursive, facts)?;
             recursive += usize::from(matches!(
                 self.layout.levels[level].slots[slot].child,
                 ReferencedEntities::Recur(_)
@@ -107,7 +115,7 @@ impl PullRun<'_, '_> {
             read.extend(found);
         }
         if let Some(wildcard) = self.layout.levels[level].wildcard {
-            self.everything(level, wildcard, &keys, &nodes, &mut read)?;
+            self.visits[at].scanned = self.everything(wildcard, keys, &nodes, facts, &mut read)?;
         }
         self.visits[at].nodes = nodes;
         Ok(read)
@@ -116,20 +124,16 @@ impl PullRun<'_, '_> {
     /// Reads one slot of a level. `recursive` is its index among the recursive slots.
     fn slot(
         &mut self,
-        level: usize,
         at: usize,
         keys: &VisitedEntities,
         nodes: &[PulledNode],
         recursive: usize,
+        facts: &mut FactStream<'_>,
     ) -> Result<Option<AttributeRead>, Error> {
-        let slot = &self.layout.levels[level].slots[at];
-        let (child, reverse) = (slot.child, slot.reverse);
-        let Some(attribute) = &slot.attribute else { return Ok(self.absent(at, nodes)) };
-        let mut is_ref = attribute.is_ref();
-        if reverse && !is_ref {
-            return Ok(self.absent(at, nodes));
-        }
-        let (input, mut values) = self.probe(attribute, reverse, &keys.entities)?;
+        let (level, slot) = (keys.level, &self.layout.levels[keys.level].slots[at]);
+        let Some(attribute) = slot.readable() else { return Ok(self.absent(at, nodes)) };
+        let Some(Facts::Slot((input, mut values))) = facts.next().transpose()? else { return Err(unread()) };
+        let (child, mut is_ref) = (slot.child, attribute.is_ref());
         if attribute.value_type.is_none()
             && child != ReferencedEntities::Value
             && let Some(ids) = ids(&values)
@@ -141,8 +145,11 @@ impl PullRun<'_, '_> {
                 format!("{} is not a reference attribute, so it cannot have a subpattern", attribute.ident);
             return Err(Error::new(Code::InvalidAttrSpec, message).with("attribute", &attribute.ident));
         }
+        if !slot.order.is_empty() && slot.is_many() && !values.is_empty() {
+            values = self.facts.sorted(slot, &input, &values)?;
+        }
         let spans = self.limited_spans(slot, &input, keys);
-        self.grow(read_bytes(&values, &spans))?;
+        self.facts.grow(read_bytes(&values, &spans))?;
         let shown = match child {
             ReferencedEntities::Value => ValueDisplay::Value,
             ReferencedEntities::Id => ValueDisplay::Id,
@@ -173,33 +180,6 @@ impl PullRun<'_, '_> {
     fn absent(&self, at: usize, nodes: &[PulledNode]) -> Option<AttributeRead> {
         let (values, spans) = (Column::Mixed(Vec::new()), vec![(0, 0); nodes.len()]);
         Some(AttributeRead { slot: SlotRef::Slot(at), values, spans, shown: ValueDisplay::Value })
-    }
-
-    /// Probes an attribute, forward or in reverse. Returns the key index of each match, and the matches.
-    fn probe(&self, attribute: &Attribute, reverse: bool, keys: &[u64]) -> Result<(Vec<u32>, Column), Error> {
-        let db = self.pull.db;
-        let (mut input, mut found) = (Vec::new(), Column::Mixed(Vec::new()));
-        for (chunk, keys) in keys.chunks(CHUNK).enumerate() {
-            self.pull.check()?;
-            let (numbers, values) = match reverse {
-                true => {
-                    let probe = db.probe_values(attribute.id, &Column::Ref(keys.to_vec()), false)?;
-                    (probe.input, Column::Ref(probe.e))
-                }
-                false => {
-                    let probe = db.probe_entities(attribute.id, keys, false)?;
-                    (probe.input, probe.v)
-                }
-            };
-            self.grow(values.text_bytes())?;
-            if chunk == 0 {
-                (input, found) = (numbers, values);
-            } else {
-                input.extend(numbers.iter().map(|number| number + (chunk * CHUNK) as u32));
-                found.extend_range(&values, 0..values.len());
-            }
-        }
-        Ok((input, found))
     }
 
     /// Adds a visit of another level for all referenced entities, each once if its path does not matter.
@@ -253,7 +233,7 @@ impl PullRun<'_, '_> {
         starts: Vec<u32>,
     ) -> ValueDisplay {
         if !nodes.is_empty() {
-            self.visits.push(Visit { level, nodes, read: Vec::new() });
+            self.visits.push(Visit { level, nodes, read: Vec::new(), scanned: Vec::new() });
         }
         ValueDisplay::Visit { visit: self.visits.len() - 1, nodes: shown, starts }
     }
@@ -293,92 +273,67 @@ impl PullRun<'_, '_> {
         Ok(self.add_visit(level, visited, shown, starts))
     }
 
-    /// Reads all attributes of the entities, except those that a slot of the level names.
+    /// Reads all attributes of the entities, except those that a slot of the level names. Adds components to `read`,
+    /// and returns the other entries of each node.
     fn everything(
         &mut self,
-        level: usize,
         wildcard: Wildcard,
         keys: &VisitedEntities,
         nodes: &[PulledNode],
+        facts: &mut FactStream<'_>,
         read: &mut Vec<AttributeRead>,
-    ) -> Result<(), Error> {
-        let found = self.scan(level, &keys.entities)?;
-        let everything = self.layout.everything(Some(wildcard));
-        for (attribute, input, values) in found {
-            let is_ref = attribute.is_ref();
-            let child = match is_ref {
-                false => ReferencedEntities::Value,
-                true if attribute.component => ReferencedEntities::Part(everything),
-                true => ReferencedEntities::Id,
-            };
-            let key = match wildcard {
-                Wildcard::Text => Edn::string(attribute.ident.to_string()),
-                Wildcard::Symbol => Edn::keyword(attribute.ident.shared().clone()),
-            };
-            let limit = Some(DEFAULT_LIMIT);
-            let attribute = Some(attribute);
+    ) -> Result<Vec<Entries>, Error> {
+        let Some(Facts::Wildcard(found)) = facts.next().transpose()? else { return Err(unread()) };
+        let (level, child) = (keys.level, self.layout.levels[keys.level].parts);
+        // Warnings are in the order of the attributes.
+        let mut cut = found.truncated.into_values().peekable();
+        for (attribute, (input, values)) in found.components.into_values() {
+            while let Some(earlier) = cut.next_if(|other| other.id < attribute.id) {
+                self.pull.governor.warn(truncated(&earlier, false));
+            }
             let slot = AttributeSlot {
-                attribute,
+                key: key(wildcard, &attribute),
+                attribute: Some(attribute),
                 reverse: false,
-                key,
-                limit,
+                limit: Some(DEFAULT_LIMIT),
                 has_default_limit: true,
                 default: None,
                 xform: None,
-                child,
+                child: ReferencedEntities::Part(child),
+                order: Vec::new(),
             };
             let spans = self.limited_spans(&slot, &input, keys);
-            self.grow(read_bytes(&values, &spans))?;
-            let shown = match child {
-                ReferencedEntities::Part(child) => {
-                    self.children(Descent { level, child, parts: true }, &values, &spans, nodes)?
-                }
-                ReferencedEntities::Id => ValueDisplay::Id,
-                _ => ValueDisplay::Value,
-            };
+            self.facts.grow(read_bytes(&values, &spans))?;
+            let shown = self.children(Descent { level, child, parts: true }, &values, &spans, nodes)?;
             read.push(AttributeRead { slot: SlotRef::Found(Box::new(slot)), values, spans, shown });
         }
-        Ok(())
+        cut.for_each(|attribute| self.pull.governor.warn(truncated(&attribute, false)));
+        let Some(numbers) = &keys.of_node else { return Ok(found.entities) };
+        let mut uses = vec![0_u32; found.entities.len()];
+        numbers.iter().for_each(|number| uses[*number as usize] += 1);
+        let mut entities = found.entities;
+        let of_node = |number: &u32| {
+            let (entity, left) = (&mut entities[*number as usize], &mut uses[*number as usize]);
+            *left -= 1;
+            if *left == 0 {
+                Ok(std::mem::take(entity))
+            } else {
+                self.facts.grow(entity.bytes).map(|()| entity.clone())
+            }
+        };
+        numbers.iter().map(of_node).collect()
     }
+}
 
-    /// Scans the entities and groups their values by attribute, except for attributes that a slot names.
-    fn scan(&self, level: usize, keys: &[u64]) -> Result<Vec<WildcardAttribute>, Error> {
-        let db = self.pull.db;
-        let slots = &self.layout.levels[level].slots;
-        let named: Vec<_> = slots
-            .iter()
-            .filter(|slot| !slot.reverse)
-            .filter_map(|slot| slot.attribute.as_ref().map(|attribute| attribute.id))
-            .collect();
-        let mut found: Vec<(Arc<Attribute>, Vec<u32>, Column)> = Vec::new();
-        let mut places: FxHashMap<u32, usize> = FxHashMap::default();
-        let mut batch = Batch::new(None);
-        for (input, key) in keys.iter().enumerate() {
-            if input % 256 == 0 {
-                self.pull.check()?;
-                db.will_read(&keys[input..keys.len().min(input + 256)])?;
-            }
-            let mut scan = db.scan(&Range::entity(EntityId(*key)), Columns::A.with(Columns::V));
-            while scan.next(&mut batch)? {
-                let copied = |row| if let ValueRef::String(text) = batch.v.get(row) { text.len() } else { 0 };
-                self.grow(batch.rows * size_of::<u32>() + (0..batch.rows).map(copied).sum::<usize>())?;
-                for row in 0..batch.rows {
-                    let a = annals_db::AttrId(batch.a[row]);
-                    let Some(attribute) = db.schema().attribute(a).filter(|_| !named.contains(&a)) else {
-                        continue;
-                    };
-                    let place = *places.entry(a.0).or_insert_with(|| {
-                        found.push((attribute.clone(), Vec::new(), Column::of(attribute.value_type)));
-                        found.len() - 1
-                    });
-                    found[place].1.push(input as u32);
-                    found[place].2.push(batch.v.get(row));
-                }
-            }
-        }
-        found.compact().sort_by_key(|(attribute, _, _)| attribute.id);
-        Ok(found)
+impl VisitedEntities {
+    fn of(visit: &Visit) -> VisitedEntities {
+        let (entities, of_node) = radix_sort::distinct(visit.nodes.iter().map(|node| node.entity).collect());
+        VisitedEntities { level: visit.level, entities, of_node }
     }
+}
+
+fn unread() -> Error {
+    Error::new(Code::Internal, "a pull did not read one of its attributes")
 }
 
 /// The index of each node's first value, and the number of values to output.

@@ -152,7 +152,8 @@ impl BlockFile {
 /// The approximate size of the rows when read back, with their own copies of strings.
 pub(super) fn weight(frame: &DataFrame) -> usize {
     let beside = |col: &FrameColumn| match col {
-        FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_))) => {
+        FrameColumn::Optional(_)
+        | FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_))) => {
             frame.rows * BOXED_BYTES
         }
         FrameColumn::Const(datum) => frame.rows * (BOXED_BYTES + datum.heap_bytes()),

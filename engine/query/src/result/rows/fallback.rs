@@ -14,7 +14,10 @@ impl Rows<'_> {
     pub(super) fn fall_back(&mut self) -> bool {
         let Some(plan) = self.running.fallback.clone() else { return false };
         let group_limit = self.shape.group_limit;
-        self.shape = Arc::new(ResultShape { group_limit, ..ResultShape::new(&self.checked, &plan) });
+        self.shape = Arc::new(ResultShape {
+            group_limit,
+            ..ResultShape::new(&self.checked, &self.logic.nullable.vars, &plan)
+        });
         self.pipe = (self.shape.mode != Mode::Whole)
             .then(|| RunningPipeline::new(&plan.root, self.context.constants.clone(), None));
         self.running = plan;

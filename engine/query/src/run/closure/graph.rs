@@ -310,6 +310,7 @@ fn edge_request(pattern: &DataPattern, wanted: &[usize]) -> ScanRequest {
         bounds,
         identity: false,
         start: None,
+        is_complete: true,
         part: None,
         window: None,
     }

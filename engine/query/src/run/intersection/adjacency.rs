@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use annals_db::internal::to_the_end;
 use annals_db::{
     AttrId, Batch, Column, Columns, Db, EntityId, Index, Key, Range, Value, ValueRef, ValueType,
 };
@@ -254,7 +255,7 @@ impl Adjacency {
         // Edges that no row needs must not exhaust the limit on rows read.
         let is_allowed = run.budget.counters.borrow().datoms.saturating_add(size as u64)
             <= run.budget.ctx.limits.datoms / 2;
-        if self.spent * WHOLE_AFTER < size || !is_allowed || !run.budget.may_keep(size * size_of::<u64>()) {
+        if self.spent * WHOLE_AFTER < size || !is_allowed || !run.budget.may_build(size * size_of::<u64>()) {
             return Ok(false);
         }
         let build = || KeyedLists::whole(run, self.edges, size);
@@ -347,7 +348,8 @@ impl Edges {
         key: Option<u64>,
         mut take: impl FnMut(&[u64], &[u64]) -> bool,
     ) -> Result<bool, Error> {
-        let mut scan = self.database(run)?.scan(&self.range(key), Columns::E.with(Columns::V));
+        let scan = self.database(run)?.scan(&self.range(key), Columns::E.with(Columns::V));
+        let mut scan = if key.is_none() { to_the_end(scan) } else { scan };
         let mut batch = Batch::new(Some(ValueType::Ref));
         while scan.next(&mut batch)? {
             run.budget.read(batch.rows);

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use annals_db::Index;
+use annals_db::{Cardinality, Index};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
@@ -60,7 +60,9 @@ impl LookupRequest {
             let Some(var) = term.filter(|_| i != by) else { continue };
             match frame.col(var) {
                 FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
-                FrameColumn::Data(_) | FrameColumn::Decimals(_) => tests.push((i, var)),
+                FrameColumn::Data(_) | FrameColumn::Decimals(_) | FrameColumn::Optional(_) => {
+                    tests.push((i, var))
+                }
                 FrameColumn::Absent if keep.has(var) => outs.push((i, var)),
                 FrameColumn::Absent => {}
             }
@@ -76,6 +78,7 @@ impl LookupRequest {
             bounds: (Bound::Unbounded, Bound::Unbounded),
             identity: false,
             start: None,
+            is_complete: true,
             part: None,
             window: sources.window_of(&terms),
         };
@@ -87,6 +90,12 @@ impl LookupRequest {
             tests,
             is_by_time: by == sources::TX || (by == sources::E && is_history()),
         }
+    }
+
+    /// True if the output does not bound the work, because a test first pairs each row with all matches of its key.
+    pub(super) fn is_unbounded(&self) -> bool {
+        let is_single = self.scan.attribute.as_ref().is_some_and(|a| a.cardinality == Cardinality::One);
+        !self.tests.is_empty() && (self.by != sources::E || !is_single)
     }
 
     /// Looks up `keys`, which are distinct and ascending. Very many keys or matches are read in pieces.
@@ -161,13 +170,13 @@ impl LookupRequest {
     ) -> Result<FoundRows, Error> {
         let (mut found, mut request) = (FoundRows::default(), self.scan.clone());
         request.identity = self.by == sources::V;
+        // A semi-join can stop after the first batch.
+        let is_semi_join = self.outs.is_empty() && self.tests.is_empty();
+        request.is_complete = !is_semi_join;
         for i in 0..keys.len() {
             request.fixed[self.by] = Some(keys.get(i));
             let mut cursor = source.scan(&request)?;
-            // A semi-join can stop after the first batch.
-            let enough = |found: &FoundRows| {
-                self.outs.is_empty() && self.tests.is_empty() && found.input.last() == Some(&(i as u32))
-            };
+            let enough = |found: &FoundRows| is_semi_join && found.input.last() == Some(&(i as u32));
             while !enough(&found)
                 && let Some(fields) = cursor.next()?
             {

@@ -117,7 +117,7 @@ impl SharedLookup {
         let mut useful_rows = usize::MAX;
         if allows_table
             && progress.table.is_none()
-            && run.budget.may_keep(rows.saturating_mul(table::row_bytes(db, attribute, request)))
+            && run.budget.may_build(rows.saturating_mul(table::row_bytes(db, attribute, request)))
         {
             let enough = rows.div_ceil(if rows < CACHED_ROWS { CACHED_ROWS_PER_KEY } else { ROWS_PER_KEY });
             if progress.scattered.max(batch.expected) < enough {
@@ -129,10 +129,7 @@ impl SharedLookup {
                 }
             }
         }
-        // Batches are sized by their output, but a test pairs each row with all matches of its key first.
-        let is_unbounded = !request.tests.is_empty()
-            && (request.by != E || attribute.cardinality == annals_db::Cardinality::Many);
-        Ok(if rows < LARGE_ROWS || is_unbounded {
+        Ok(if rows < LARGE_ROWS || request.is_unbounded() {
             Strategy::Index
         } else {
             Strategy::LargeBatches { useful_rows }

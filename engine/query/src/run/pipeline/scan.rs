@@ -30,6 +30,8 @@ pub(super) struct PipelineScan<'a> {
     open: Option<OpenScan<'a>>,
     /// if set, the only range that it reads
     pub part: Option<Box<Range>>,
+    /// all of its rows will be consumed
+    pub is_complete: bool,
     /// the number of rows that it may still produce
     allowed: usize,
     /// it reads only the first of its transactions
@@ -54,6 +56,7 @@ impl<'a> PipelineScan<'a> {
             scan: scan.clone(),
             open: None,
             part: None,
+            is_complete: false,
             allowed,
             is_shortened: false,
         }
@@ -93,7 +96,8 @@ impl<'a> PipelineScan<'a> {
             return Ok(Some(frame));
         }
         let (request, outs) = request(run.context, &left, scan, start, |var| step.keep.has(var))?;
-        let mut request = ScanRequest { part: self.part.take(), ..request };
+        let is_complete = self.is_complete && scan.page.is_none();
+        let mut request = ScanRequest { is_complete, part: self.part.take(), ..request };
         let db = match &scan.pattern {
             ScanPattern::Data(pattern) => run.context.sources.database(pattern.source),
             ScanPattern::Tuple(_) => None,
@@ -238,7 +242,7 @@ fn request(
         let Some(var) = *term else { continue };
         match left.col(var) {
             FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
-            FrameColumn::Data(_) | FrameColumn::Decimals(_) => {
+            FrameColumn::Data(_) | FrameColumn::Decimals(_) | FrameColumn::Optional(_) => {
                 return Err(Error::new(Code::Internal, "a scan binds a variable that is already bound"));
             }
             FrameColumn::Absent if keep(var) => outs.push((i, var)),
@@ -272,6 +276,7 @@ fn request(
             bounds,
             identity: false,
             start,
+            is_complete: false,
             part: None,
             window: context.sources.window_of(terms),
         },

@@ -8,11 +8,13 @@ use crate::batches::frame::DataFrame;
 use crate::batches::identity::packed;
 use crate::functions::{Function, Operand};
 use crate::optimizations::Optimization;
+use crate::plan::logical::{Call, CallArg};
 use crate::plan::steps::BindStep;
 use crate::run::context::Execution;
 use crate::run::join::JoinTable;
 use crate::run::nested::NestedRows;
 use crate::syntax::ast::Binding;
+use crate::syntax::check::nullable::check_computed_subquery;
 use crate::values::variable::{VarId, VarSet};
 
 /// Joins rows with the results of a nested query.
@@ -101,4 +103,19 @@ fn indexed(
     let mut rows = DataFrame { rows: found.rows.len(), ..DataFrame::empty(frame.cols.len()) };
     step.binding.vars().zip(found.columns).for_each(|(var, col)| rows.set(var, col));
     Ok(Some((JoinTable::new(run, rows, keys)?, outs)))
+}
+
+/// Checks the queries that `call` takes from a variable, if it is a call of `q`.
+pub(super) fn check_computed(call: &Call, frame: &DataFrame) -> Result<(), Error> {
+    let (Function::Query, [CallArg::Var(var), args @ ..]) = (call.function, call.args.as_slice()) else {
+        return Ok(());
+    };
+    let args = Vec::from_iter(
+        args.iter().map(|arg| if let CallArg::Form(form) = arg { Some(&**form) } else { None }),
+    );
+    let queries = frame.col(*var);
+    let rows = (0..if queries.is_data() { frame.rows } else { 1 }).filter(|row| !queries.failed(*row));
+    rows.into_iter().try_for_each(|row| {
+        check_computed_subquery(&queries.get(row).to_edn(), &args).map_err(|error| error.at(call.at))
+    })
 }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use annals_db::PackedColumn::Plain;
-use annals_db::internal::scan_in_any_order;
+use annals_db::internal::{RangesAhead, ranges_ahead, scan_in_any_order, to_the_end};
 use annals_db::range::PackedBatch;
 use annals_db::{
     AttrId, Column, Columns, Db, Decimal, Direction, EntityId, Index, PackedColumn, Scan, T, Value, ValueRef,
@@ -41,6 +41,10 @@ pub(crate) struct DatabaseCursor<'a> {
     start: Option<(Direction, usize)>,
     /// the ranges are read in any order
     is_unordered: bool,
+    /// set if all rows will be read
+    ahead: Option<RangesAhead<'a>>,
+    /// the number of ranges that have been opened
+    opened: usize,
 }
 
 /// A cursor over one precomputed batch.
@@ -79,6 +83,8 @@ impl<'a> DatabaseCursor<'a> {
             columns,
             start: None,
             is_unordered: db.view().history && matches!(request.reading, Reading::AnyOrder),
+            ahead: request.is_complete.then(|| ranges_ahead(db)),
+            opened: 0,
         }
     }
 
@@ -91,12 +97,23 @@ impl<'a> DatabaseCursor<'a> {
         scan: impl FnOnce(Columns) -> Scan<'a>,
     ) -> DatabaseCursor<'a> {
         let cursor = DatabaseCursor::new(db, request, smallvec::SmallVec::new(), residual);
-        DatabaseCursor { open: Some((scan(cursor.columns), None, PackedBatch::of_type(ty))), ..cursor }
+        let scan = scan(cursor.columns);
+        let scan = if request.is_complete { to_the_end(scan) } else { scan };
+        DatabaseCursor { open: Some((scan, None, PackedBatch::of_type(ty))), ..cursor }
     }
 
     /// Reads in `direction`, starting with a batch of about `first_rows` rows.
     pub(crate) fn starting(self, direction: Direction, first_rows: usize) -> DatabaseCursor<'a> {
         DatabaseCursor { start: Some((direction, first_rows)), ..self }
+    }
+
+    /// Called before the next range is opened. A single range needs nothing but its own read-ahead.
+    fn read_ahead(&mut self) {
+        let (number, parts) = (self.opened, self.parts.as_slice());
+        if let Some(ahead) = self.ahead.as_mut().filter(|_| number > 0 && !parts.is_empty()) {
+            ahead.advance(number, || (number..).zip(parts.iter().map(|part| part.range.clone())));
+        }
+        self.opened += 1;
     }
 }
 
@@ -106,6 +123,7 @@ impl Cursor for DatabaseCursor<'_> {
             let (scan, value, batch) = match &mut self.open {
                 Some((scan, value, batch)) => (scan, value, batch),
                 None => {
+                    self.read_ahead();
                     let Some(part) = self.parts.next() else { return Ok(None) };
                     let scan = match self.start {
                         Some((direction, rows)) => {
@@ -117,6 +135,7 @@ impl Cursor for DatabaseCursor<'_> {
                         None => self.db.scan(&part.range, self.columns),
                     };
                     let scan = scan.wanting(self.bounds.clone());
+                    let scan = if self.ahead.is_some() { to_the_end(scan) } else { scan };
                     self.open = Some((scan, part.value, PackedBatch::of_type(part.ty)));
                     continue;
                 }

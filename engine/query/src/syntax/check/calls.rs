@@ -88,6 +88,12 @@ fn unknown<'a>(call: &RuleCall, takes_rules: bool, known: impl Iterator<Item = &
             error.hint(format!("enclose a function call in a vector: [({} …)]", call.name))
         }
         None if Aggregate::is_named(&call.name) => error.hint(Aggregate::placement_hint(&call.name)),
+        None if matches!(call.name.as_str(), "optional" | "left-join" | "maybe") => {
+            error.hint("a left join encloses clauses: (optional [?e :some/attribute ?x])")
+        }
+        None if call.name.as_str() == "given" => {
+            error.hint("an optional filter has an input and clauses: (given ?x [?e :some/attribute ?x])")
+        }
         None if !takes_rules => {
             error.hint("add % to :in and pass the rules; to call a function, enclose the call in a vector")
         }

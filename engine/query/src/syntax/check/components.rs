@@ -61,12 +61,13 @@ fn depth(clauses: &[Clause], of_rules: &[usize]) -> usize {
     1 + clauses.iter().filter_map(below).max().unwrap_or(0)
 }
 
-/// Calls `visit` for every rule call, with whether it is inside a `not`.
+/// Calls `visit` for every rule call, with whether it is inside a `not` or an `optional`.
 fn calls<'a>(clauses: &'a [Clause], negated: bool, visit: &mut impl FnMut(&'a RuleCall, bool)) {
     for clause in clauses {
         match clause {
             Clause::Rule(call) => visit(call, negated),
             Clause::Not(not) => calls(&not.clauses, true, visit),
+            Clause::Or(or) if let Some((body, _)) = or.as_optional() => calls(body, true, visit),
             Clause::Or(or) => or.branches.iter().for_each(|branch| calls(branch, negated, visit)),
             _ => {}
         }
@@ -87,7 +88,7 @@ fn negation(query: &Query, components: &[usize]) -> Result<(), Error> {
             let message = format!("rule {} depends on its own negation through {}", rule.name, call.name);
             return Err(Error::new(Code::Unstratifiable, message)
                 .at(call.at.0)
-                .hint("a rule cannot call itself inside a not clause"));
+                .hint("a rule cannot call itself inside a not or an optional clause"));
         }
     }
     Ok(())

@@ -35,9 +35,10 @@ pub(crate) fn check(query: &Query, databases: &[bool], recent: &[usize]) -> Resu
         }
         visit_vars(clause, &mut |var| named[var.0 as usize] = true);
     }
-    let stuck = safety.run(&query.clauses, &mut bound)?;
-    if let Some(&first) = stuck.first() {
-        return Err(safety.explain(&query.clauses[first], &bound));
+    for stage in query.clauses.split_inclusive(|clause| clause.as_window().is_some()) {
+        if let Some(&first) = safety.run(stage, &mut bound)?.first() {
+            return Err(safety.explain(&stage[first], &bound));
+        }
     }
     for elem in &query.find.elements {
         if !bound[elem.var().0 as usize] {
@@ -61,7 +62,7 @@ fn unbound(query: &Query, elem: &FindElem) -> Error {
     Error::new(Code::UnboundQueryVariables, format!("unbound variable {name}"))
         .at(at.0)
         .with("variable", name)
-        .hint(format!("bind {name} in :in, or in a :where clause outside any not clause"))
+        .hint(format!("bind {name} in :in, or in a :where clause outside any not or given clause"))
 }
 
 /// The safety of a rule for one set of bound arguments.
@@ -318,6 +319,11 @@ impl<'a> Safety<'a> {
                 return error.at(call.at.0);
             }
         }
+        if let Clause::Or(or) = clause
+            && let Some(error) = self.fault_of_construct(or, bound)
+        {
+            return error;
+        }
         let mut missing: Vec<&str> = Vec::new();
         visit_vars(clause, &mut |var| {
             let name = self.query.name(var).as_str();
@@ -335,7 +341,10 @@ impl<'a> Safety<'a> {
                 let unbound = self.names(call.vars(), bound);
                 (
                     format!("{unbound} is not bound in the call to {}", call_name(call)),
-                    "bind it with a pattern or an input",
+                    match call.function {
+                        Function::WINDOW => "a window sees the rows of the clauses before it; bind it there",
+                        _ => "bind it with a pattern or an input",
+                    },
                 )
             }
             Clause::Not(not) => match not.join.iter().all(|var| bound[var.0 as usize]) {
@@ -365,6 +374,23 @@ impl<'a> Safety<'a> {
             ),
         };
         Error::new(Code::InsufficientBinding, message).at(clause.span()).hint(hint)
+    }
+
+    /// The error for an `optional` or a `given` that can never run.
+    fn fault_of_construct(&mut self, or: &Or, bound: &BoundVariables) -> Option<Error> {
+        let given = or.as_given().map(|(_, body)| ("given", body));
+        let (name, body) = given.or(or.as_optional().map(|(body, _)| ("optional", body)))?;
+        let missing = self.names(or.join[..or.required].iter().copied(), bound);
+        if !missing.is_empty() {
+            let error = Error::new(
+                Code::InsufficientBinding,
+                format!("{missing} is not bound outside the {name} clause"),
+            );
+            return Some(error.at(or.at.0).hint("bind it with a pattern or an input"));
+        }
+        let mut inside = only(bound, &or.join);
+        let stuck = *self.run(body, &mut inside).ok()?.first()?;
+        Some(self.explain(&body[stuck], &inside))
     }
 
     /// An error in the rule rather than in its call: a clause that cannot run even with all arguments bound, or an

@@ -5,9 +5,12 @@ use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 use rustc_hash::FxHashSet;
 
 use super::names::Names;
-use super::{aggregate_hint, called, inputs, is_blank, is_symbol, plain_symbol, source, sql, variable};
+use super::{
+    aggregate_hint, called, constructs, inputs, is_blank, is_symbol, plain_symbol, source, sql, variable,
+};
 use crate::functions::{Aggregate, Function, MATH_CONTEXT, check_callee, decimal_constant, makes_callee};
 use crate::syntax::ast::{Arg, At, Call, Clause, Not, Or, Pattern, RuleCall, SourceId, Term, VarId};
+use crate::values::variable::VarSet;
 
 /// A conjunction, in the order written.
 pub(crate) fn conjunction(forms: &[Edn], names: &mut Names) -> Result<Vec<Clause>, Error> {
@@ -32,12 +35,13 @@ fn clause(form: &Edn, names: &mut Names) -> Result<Clause, Error> {
         return expression(form, call, first.span, rest, names);
     }
     let is_list = matches!(form.node, Node::List(_));
-    let names_one = |head: &Edn| plain_symbol(head).is_some_and(|name| is_list || names.names_clause(name));
+    let names_one = |items: &[Edn]| {
+        items.first().and_then(plain_symbol).is_some_and(|name| is_list || names.names_clause(name))
+            || constructs::parts(items).is_some()
+    };
     match source(first) {
-        Some(name) if is_list || rest.first().is_some_and(names_one) => {
-            scoped(form, name, first.span, rest, names)
-        }
-        None if names_one(first) => compound(form, items, names),
+        Some(name) if is_list || names_one(rest) => scoped(form, name, first.span, rest, names),
+        None if names_one(items) => compound(form, items, names),
         None if is_list && variable(first).is_none() && !is_blank(first) => {
             Err(invalid(form, "invalid clause").hint("enclose a function call in a vector: [(f ?x)]"))
         }
@@ -68,6 +72,7 @@ fn compound(form: &Edn, items: &[Edn], names: &mut Names) -> Result<Clause, Erro
         "or-join" => or_join(form, rest, names),
         "and" => Err(invalid(form, "an and clause is allowed only inside or and or-join")
             .hint("remove the and; consecutive clauses already form a conjunction")),
+        _ if let Some(parts) = constructs::parts(items) => constructs::clause(form, parts, names),
         _ => rule_call(form, name, rest, names),
     }
 }
@@ -112,10 +117,13 @@ fn term(form: &Edn, structural: bool, names: &mut Names) -> Result<Term, Error> 
 }
 
 fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
-    let number = names.call();
     let [head, args @ ..] = items else {
         return Err(invalid(form, "a call must start with a function name"));
     };
+    if is_symbol(head, constructs::WINDOW) {
+        return constructs::window(form, (args, at), rest, names);
+    }
+    let number = names.call();
     let (function, args) = match (plain_symbol(head), &head.node) {
         (Some(name), _) if matches!(name.as_str(), "pull" | "datomic.api/pull") => pull(args, at, names)?,
         (Some(name), _) => {
@@ -392,13 +400,9 @@ fn inside<T>(
 
 /// The variables that `clauses` share with their context, in order of appearance.
 pub(crate) fn free(clauses: &[Clause]) -> Vec<VarId> {
-    let mut vars = Vec::new();
-    clauses.iter().for_each(|clause| {
-        crate::syntax::ast::visit_vars(clause, &mut |var| {
-            if !vars.contains(&var) {
-                vars.push(var);
-            }
-        })
-    });
+    let (mut vars, mut seen) = (Vec::new(), VarSet::default());
+    for clause in clauses {
+        crate::syntax::ast::visit_vars(clause, &mut |var| vars.extend(seen.add(var).then_some(var)));
+    }
     vars
 }

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 
 use annals_edn::internal::counted;
-use annals_edn::{Code, Edn, Error, Node, Symbol};
+use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 
 use super::names::Names;
 use super::sections::Sections;
 use super::{aggregate_hint, called, invalid, is_symbol, source, variable};
-use crate::functions::Aggregate;
+use crate::functions::{Aggregate, PERCENTILE};
 use crate::syntax::ast::{
     At, Find, FindElem, FindShape, Input, KeyKind, PullSpec, ReturnMap, SourceId, VarId,
 };
 use crate::syntax::pull_pattern::Pattern;
+use crate::values::datum::Datum;
+use crate::values::number::Number;
 
 /// The columns and their shape.
 pub(crate) fn parse(sections: &Sections<'_>, names: &mut Names, inputs: &[Input]) -> Result<Find, Error> {
@@ -117,6 +119,11 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
         let var = column_var(var, names)?;
         return Ok(FindElem::Aggregate { aggregate: Aggregate::Stored(constant.0), var, at: At(form.span) });
     }
+    if name.as_str() == PERCENTILE {
+        let constant = names.constant(&Edn::double(fraction(args, form.span)?), true);
+        let var = column_var(&args[1], names)?;
+        return Ok(FindElem::Aggregate { aggregate: Aggregate::Stored(constant.0), var, at: At(form.span) });
+    }
     if !Aggregate::is_named(name) {
         Aggregate::resolve(name, None).map_err(|error| error.at(form.span))?;
     }
@@ -140,6 +147,18 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
         return Err(call_in_aggregate(name, var));
     }
     Ok(FindElem::Aggregate { aggregate, var: column_var(var, names)?, at: At(form.span) })
+}
+
+/// The first of the two arguments of the percentile at `at`.
+pub(crate) fn fraction(args: &[Edn], at: Span) -> Result<f64, Error> {
+    let number = |form| Number::from_datum(&Datum::from_edn(form).ok()?).ok();
+    match args {
+        [fraction, _] if let Some(fraction @ 0.0..=1.0) = number(fraction).map(|it| it.to_f64()) => {
+            Ok(fraction)
+        }
+        _ => Err(invalid(at, "percentile takes a literal fraction from 0 to 1, and a variable")
+            .hint("write (percentile 0.95 ?x) for the 95th percentile")),
+    }
 }
 
 /// The error for `(sum (* 2 ?x))` and `(max (count ?x))`.

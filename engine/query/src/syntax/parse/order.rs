@@ -1,43 +1,73 @@
 //! `:order-by`, `:limit` and `:offset`.
 //!
 //! `:order-by` takes columns of `:find` or variables of `:with`, each optionally followed by `:asc` (the default) or
-//! `:desc`. Brackets around them are allowed and ignored.
+//! `:desc`, and by `:nil-first` or `:nil-last`. Brackets around them are allowed and ignored.
 
 use annals_edn::{Edn, Error, Node};
 
 use super::names::Names;
 use super::sections::{Section, Sections};
-use super::{called, invalid, variable};
+use super::{called, fraction, invalid, is_symbol, variable};
+use crate::batches::sort::SortKey;
+use crate::functions::{Aggregate, PERCENTILE};
 use crate::syntax::ast::{Find, FindElem, OrderKey, VarId};
+use crate::syntax::constructs::nil_is_greatest;
+
+const DIRECTIONS: &str = "the sort direction must be :asc or :desc";
 
 /// The keys of `:order-by`.
 pub(crate) fn order_by(
     sections: &Sections<'_>,
     find: &Find,
     with: &[VarId],
-    names: &Names,
+    names: &mut Names,
 ) -> Result<Vec<OrderKey>, Error> {
     let Some(part) = sections.order_by else { return Ok(Vec::new()) };
-    let mut keys: Vec<OrderKey> = Vec::new();
+    let keys = sort_keys(part.forms, &mut |form| match form.as_keyword() {
+        Some(_) => Err(invalid(form.span, DIRECTIONS)),
+        None => column(form, find, with, names),
+    })?;
+    for (number, _) in keys.iter().enumerate().filter(|(_, key)| key.nil_is_greatest) {
+        names.constant(&nil_is_greatest(number), true);
+    }
+    Ok(keys.iter().map(|key| OrderKey { column: key.column, descending: key.descending }).collect())
+}
+
+/// Whether the keyword `name` modifies the sort key before it.
+pub(crate) fn is_sort_option(name: &str) -> bool {
+    matches!(name, "asc" | "desc" | "nil-first" | "nil-last")
+}
+
+/// The sort keys of a query, a window or a pull. `column` reads one without its options.
+pub(crate) fn sort_keys(
+    forms: &[Edn],
+    column: &mut dyn FnMut(&Edn) -> Result<usize, Error>,
+) -> Result<Vec<SortKey>, Error> {
+    // Each key, and whether nil is last if that is specified.
+    let mut keys: Vec<(SortKey, Option<bool>)> = Vec::new();
     let mut flat = Vec::new();
-    part.forms.iter().for_each(|form| flatten(form, &mut flat));
+    forms.iter().for_each(|form| flatten(form, &mut flat));
     for form in flat {
         match (&form.node, keys.last_mut()) {
-            (Node::Keyword(word), Some(key)) => match word.as_str() {
-                "asc" => key.descending = false,
-                "desc" => key.descending = true,
-                _ => return Err(invalid(form.span, "the sort direction must be :asc or :desc")),
-            },
+            (Node::Keyword(word), Some((key, nil_is_last))) if is_sort_option(word.as_str()) => {
+                match word.as_str() {
+                    "asc" | "desc" => key.descending = word.as_str() == "desc",
+                    word => *nil_is_last = Some(word == "nil-last"),
+                }
+            }
             (Node::Symbol(word), Some(_))
                 if let word @ ("asc" | "desc") = word.as_str().to_lowercase().as_str() =>
             {
-                let error = invalid(form.span, "the sort direction must be :asc or :desc");
-                return Err(error.hint(format!("write :{word} with a colon")));
+                return Err(invalid(form.span, DIRECTIONS).hint(format!("write :{word} with a colon")));
             }
-            _ => keys.push(OrderKey { column: column(form, find, with, names)?, descending: false }),
+            _ => keys.push((SortKey::compared(column(form)?, false), None)),
         }
     }
-    Ok(keys)
+    let with_nil = |(key, nil_is_last): (SortKey, Option<bool>)| SortKey {
+        nil_is_greatest: nil_is_last.is_some_and(|is_last| is_last != key.descending),
+        ..key
+    };
+    Ok(keys.into_iter().map(with_nil).collect())
 }
 
 fn flatten<'a>(form: &'a Edn, into: &mut Vec<&'a Edn>) {
@@ -65,19 +95,23 @@ fn column(form: &Edn, find: &Find, with: &[VarId], names: &Names) -> Result<usiz
 /// Whether `form` is the aggregate of that column, written again.
 fn is_aggregate(form: &Edn, elem: &FindElem, names: &Names) -> bool {
     let FindElem::Aggregate { aggregate, var, .. } = elem else { return false };
-    let Some([head, args @ .., last]) = form.as_seq() else { return false };
+    let Some(items @ [head, args @ .., last]) = form.as_seq() else { return false };
+    let same_var = variable(last).and_then(|name| names.known_var(name)) == Some(*var);
+    if let (Aggregate::Stored(constant), true) = (aggregate, is_symbol(head, PERCENTILE)) {
+        let known = &names.constants[*constant as usize].form;
+        return same_var && fraction(&items[1..], form.span).is_ok_and(|it| Edn::double(it) == *known);
+    }
     let number = match args {
         [] => None,
         [Edn { node: Node::Long(n), .. }] => Some(*n as u64),
         _ => return false,
     };
     let Some(name) = head.as_symbol() else { return false };
-    let same_var = variable(last).and_then(|name| names.known_var(name)) == Some(*var);
-    if let crate::functions::Aggregate::Stored(constant) = aggregate {
+    if let Aggregate::Stored(constant) = aggregate {
         let spelled = names.constants[*constant as usize].form.as_seq().unwrap_or_default();
         return same_var && spelled.last().and_then(Edn::as_symbol) == Some(name);
     }
-    same_var && crate::functions::Aggregate::resolve(name, number).is_ok_and(|found| found == *aggregate)
+    same_var && Aggregate::resolve(name, number).is_ok_and(|found| found == *aggregate)
 }
 
 /// `:limit`; nil and -1 mean all.

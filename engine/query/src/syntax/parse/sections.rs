@@ -3,6 +3,7 @@
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Node, Span};
 
+use super::order::is_sort_option;
 use super::{invalid, sql};
 
 /// The forms of one section, and the span of its keyword.
@@ -59,7 +60,7 @@ impl<'a> Sections<'a> {
             };
             let rest = &items[at + 1..];
             let inside = |item: &Edn| match &item.node {
-                Node::Keyword(word) => name.as_str() == "order-by" && matches!(word.as_str(), "asc" | "desc"),
+                Node::Keyword(word) => name.as_str() == "order-by" && is_sort_option(word.as_str()),
                 _ => true,
             };
             let len = rest.iter().take_while(|item| inside(item)).count();
@@ -136,6 +137,9 @@ fn unknown(name: &str, span: Span) -> Error {
     let error = Error::new(Code::InvalidQuery, format!("unknown query section :{name}")).at(span);
     if let Some(hint) = sql::keyword_hint(name).filter(|_| !NAMES.contains(&name.to_lowercase().as_str())) {
         return error.hint(hint);
+    }
+    if name.starts_with("nul") {
+        return error.hint("write :nil-first or :nil-last after a key of :order-by");
     }
     match nearest(name, NAMES.iter().copied()) {
         Some(near) => error.hint(format!("did you mean :{near}?")),

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
-use super::{DEFAULT_LIMIT, Pattern, Spec, Sub, Wildcard, Xform};
+use super::{DEFAULT_LIMIT, ORDER, Pattern, Spec, Sub, Wildcard, Xform};
+use crate::batches::sort::SortKey;
+use crate::syntax::parse::order::{is_sort_option, sort_keys};
 
 impl Pattern {
     /// Parses a pattern from a vector, or from a string that contains one.
@@ -147,6 +149,14 @@ fn with_options(
     pattern: &mut Pattern,
 ) -> Result<Option<Spec>, Error> {
     let Some(mut spec) = attribute_spec(head, pattern)? else { return Ok(None) };
+    if let Some(misplaced) =
+        options.iter().step_by(2).find(|it| it.as_keyword().is_some_and(|it| is_sort_option(it.as_str())))
+        && options.len() % 2 == 1
+    {
+        return Err(
+            invalid(misplaced).hint("enclose the keys in a vector: :order-by [:some/attribute :desc]")
+        );
+    }
     if options.len() % 2 == 1 {
         return Err(invalid(form));
     }
@@ -161,11 +171,47 @@ fn with_options(
             "limit" => spec.set_limit(limit(&pair[1])?),
             "default" => spec.default = default(&pair[1]),
             "xform" => spec.xform = Some(xform(&pair[1])?),
+            "order-by" => {
+                order(&pair[1])?;
+                let (attr, key) = (Keyword::new(ORDER), pair[1].clone());
+                pattern.specs.push(Spec {
+                    attr,
+                    reverse: false,
+                    key,
+                    limit: None,
+                    default: None,
+                    xform: None,
+                    sub: None,
+                });
+            }
             // Unknown options are ignored, as in Datomic.
             _ => {}
         }
     }
     Ok(Some(spec))
+}
+
+/// The value of `:order-by`: attributes, and the sort keys whose columns index them.
+pub(super) fn order(form: &Edn) -> Result<(Vec<Keyword>, Vec<SortKey>), Error> {
+    let keyword = |form: &Edn| match form.as_str().and_then(|text| text.strip_prefix(':')) {
+        Some(name) => Edn { node: Node::Keyword(Keyword::new(name)), span: form.span },
+        None => form.clone(),
+    };
+    let forms = Vec::from_iter(form.as_seq().unwrap_or(std::slice::from_ref(form)).iter().map(keyword));
+    let mut attributes = Vec::new();
+    let keys = sort_keys(&forms, &mut |key| match key.as_keyword() {
+        Some(name) if !is_sort_option(name.as_str()) && reversed(name).is_none() => {
+            attributes.push(name.clone());
+            Ok(attributes.len() - 1)
+        }
+        _ => Err(Error::new(
+            Code::InvalidAttrSpec,
+            "a pull is ordered by attributes of the referenced entities",
+        )
+        .at(key.span)
+        .hint("write :order-by :some/attribute, or :order-by [:some/attribute :desc :other/attribute]")),
+    })?;
+    Ok((attributes, keys))
 }
 
 fn limit(form: &Edn) -> Result<Option<i64>, Error> {

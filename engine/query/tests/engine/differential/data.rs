@@ -7,7 +7,7 @@ use annals_edn::read_one;
 use annals_query::{Datalog, filter};
 
 use crate::random::Random;
-use crate::segments::write_index;
+use crate::segments::{open_remote, write_index, write_small_leaves};
 
 /// Names of entities, as tempids and as values of the unique `:u`.
 pub const ENTITIES: usize = 9;
@@ -69,6 +69,8 @@ pub struct World {
     partly: Db,
     /// read from an index of all of it
     wholly: Db,
+    /// the same in a remote store, with a tiny cache
+    remote: Db,
     /// with every attribute indexed that is not, and the other way round
     flipped: Db,
 }
@@ -201,7 +203,8 @@ pub fn world(entities: usize, random: &mut Random) -> World {
     }
     let first = annals_db::identify::entid(&at[last], &read_one("[:u 0]").expect("it is EDN"));
     let domain = Domain { first_id: first.ok().flatten().expect("the first entity exists").0, ..domain };
-    World { domain, partly, wholly: indexed(&at[last]), flipped, at }
+    let remote = Db::open(open_remote(write_small_leaves(&at[last], 1024)).0);
+    World { domain, partly, wholly: indexed(&at[last]), remote, flipped, at }
 }
 
 /// The value read from an index of all that it holds.
@@ -284,6 +287,7 @@ fn seen(world: &World, view: &View) -> Seen {
     let mut others = vec![
         ("partly indexed", view.of(&world.partly)),
         ("wholly indexed", view.of(&world.wholly)),
+        ("remote", view.of(&world.remote)),
         (FLIPPED, view.of(&world.flipped)),
     ];
     if let Some(t) = view.as_of {

@@ -81,7 +81,7 @@ fn amazon(url: &Url, environment: &Environment) -> Result<Objects> {
              or unset AWS_PROFILE to use the role of this host",
         ));
     }
-    let mut options = ClientOptions::new();
+    let mut options = client_options();
     if let Some(file) = value(environment, "AWS_CA_BUNDLE") {
         let unreadable = |why: &dyn Display| invalid("AWS_CA_BUNDLE", format_args!("{file}: {why}"));
         let pem = std::fs::read(file).map_err(|error| unreadable(&error))?;
@@ -106,7 +106,9 @@ fn amazon(url: &Url, environment: &Environment) -> Result<Objects> {
 }
 
 fn google(url: &Url, environment: &Environment) -> Result<Objects> {
-    let mut builder = GoogleCloudStorageBuilder::new();
+    // The builder's own options allow HTTP, which emulators use.
+    let options = client_options().with_allow_http(true);
+    let mut builder = GoogleCloudStorageBuilder::new().with_client_options(options);
     if let Some(path) = value(environment, "SERVICE_ACCOUNT") {
         builder = builder.with_service_account_path(path);
     }
@@ -118,7 +120,7 @@ fn google(url: &Url, environment: &Environment) -> Result<Objects> {
 }
 
 fn azure(url: &Url, environment: &Environment) -> Result<Objects> {
-    let mut builder = MicrosoftAzureBuilder::new();
+    let mut builder = MicrosoftAzureBuilder::new().with_client_options(client_options());
     for (key, value) in settings::<AzureConfigKey>("AZURE_", environment)? {
         builder = builder.with_config(key, value);
     }
@@ -182,6 +184,11 @@ fn endpoint(name: &str, text: &str) -> Result<String> {
         }
         _ => Err(invalid(name, "it must have the form https://HOST[:PORT] or http://HOST[:PORT]")),
     }
+}
+
+/// The client's own timeout would end a request that makes progress. Every request has a deadline in any case.
+fn client_options() -> ClientOptions {
+    ClientOptions::new().with_timeout_disabled()
 }
 
 /// The client retries briefly by itself, so that one failed page does not restart a long listing. Further retries and

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use annals_db::T;
 
@@ -55,9 +56,22 @@ fn nothing_is_written_to_a_web_server() {
     let (dir, _) = backup();
     let (server, url) = cdn(dir.path());
     let store = Store::open(&url).unwrap();
-    let pruned = store.prune(|| Ok(Vec::new()), std::time::Duration::ZERO, false).map(drop);
+    let pruned = store.prune(|| Ok(Vec::new()), Duration::ZERO, false).map(drop);
     for result in [store.try_place(), store.put_listing(), store.keep([b"x"]), pruned] {
         assert_eq!(result.unwrap_err().code(), Code::Config);
     }
     assert!(server.take_requests().iter().all(|request| request.method == "GET"));
+}
+
+#[test]
+fn a_download_that_makes_progress_outlasts_its_deadline_and_a_stalled_one_does_not() {
+    let server = MockServer::start(|request| match &*request.path {
+        "/slow" => Reply::Slow(vec![b'x'; 60], Duration::from_millis(50)),
+        "/stalled" => Reply::Slow(vec![b'x'], Duration::from_secs(60)),
+        _ => Reply::Status(404, Vec::new()),
+    });
+    let timeouts = Timeouts { deadline: Duration::from_secs(2), response: Duration::from_secs(2) };
+    let web = Web::open(&server.url().parse().unwrap(), "the server".to_owned(), timeouts).unwrap();
+    assert_eq!(web.text("slow").unwrap(), Some("x".repeat(60)));
+    assert!(crate::backend::remote::is_outage(&web.text("stalled").unwrap_err()));
 }

@@ -9,7 +9,8 @@ use annals_edn::{Edn, Node};
 use annals_peer::db::Column;
 use annals_peer::query::{Datum, DatumColumn, RowBatch};
 use annals_results::records;
-use annals_wire::db::column_in_format;
+use annals_wire::db::{column_in_format, value_to_wire};
+use annals_wire::value::nil;
 use annals_wire::{Message, v1};
 
 use super::Sink;
@@ -220,12 +221,22 @@ fn to_wire(column: &Cells, rows: Range<usize>, format: u32) -> v1::Column {
         // The engine leaves a column of large values untyped.
         Cells::Data(DatumColumn::Any(data)) => match DatumColumn::from_data(data[rows].to_vec()) {
             DatumColumn::Stored(column) => column_in_format(&column, 0..column.len(), format),
-            DatumColumn::Any(data) => {
+            DatumColumn::Any(data) => values_or_nil(&data).unwrap_or_else(|| {
                 let forms: Vec<Edn> = data.iter().map(Datum::to_edn).collect();
                 records::column(&forms.iter().collect::<Vec<_>>(), format)
-            }
+            }),
         },
     }
+}
+
+/// Encodes an optional column, whose references and tuples keep the types that they have in a chunk without nil.
+fn values_or_nil(data: &[Datum]) -> Option<v1::Column> {
+    let encode = |datum: &Datum| match datum {
+        Datum::Nil => Some(nil()),
+        other => other.value().map(|value| value_to_wire(value.as_ref())),
+    };
+    let values = data.iter().map(encode).collect::<Option<_>>()?;
+    Some(v1::Column { kind: Some(v1::column::Kind::Values(v1::ValueList { values })) })
 }
 
 /// The estimated size of some rows of a column, in bytes.

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use annals_edn::Edn;
 use annals_peer::db::components::{NamedIndex, Selection, select, select_values};
 use annals_peer::db::identify::attribute_named;
-use annals_peer::db::internal::shorten_to_page;
+use annals_peer::db::internal::{ranges_ahead, shorten_to_page, to_the_end};
 use annals_peer::db::{AttrId, Batch, Columns, DatomRef, Db, Direction, EntityId, Key, T, ValueType};
 use annals_wire::db::{DatomChunk, incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1;
@@ -151,8 +151,14 @@ impl Producer for Datoms {
         }
         let mut chunk = DatomChunk::new().in_format(out.row_format());
         let mut batch = Batch::new(None);
-        for (number, range) in self.selection.ranges.iter().enumerate() {
+        let (ranges, mut ahead) = (&self.selection.ranges, ranges_ahead(&self.db));
+        let is_complete = self.left == u64::MAX && out.takes_all_rows();
+        for (number, range) in ranges.iter().enumerate() {
             let mut scan = self.db.scan(range, Columns::ALL);
+            if is_complete {
+                ahead.advance(number, || ranges.iter().cloned().enumerate().skip(number));
+                scan = to_the_end(scan);
+            }
             while self.left > 0 && scan.next(&mut batch)? {
                 self.job.usage.rows_scanned.fetch_add(batch.e.len() as u64, Relaxed);
                 // A filter may hide batch after batch.

@@ -2,7 +2,7 @@
 
 use annals_edn::{Code, Error, read_one};
 use annals_peer::db::{Db, Index};
-use annals_peer::query::internal::pattern_warnings;
+use annals_peer::query::internal::{PullBatches, pattern_warnings};
 use annals_peer::query::{IndexPull, Pattern, Pull};
 use annals_results::internal::reported;
 use annals_wire::v1;
@@ -15,9 +15,6 @@ use super::{Producer, Sink, components};
 use crate::Result;
 use crate::api::read::request::one_of;
 use crate::scheduler::Job;
-
-/// The number of entities that are pulled in one batch.
-const PULLED: usize = 256;
 
 /// An index pull that has not started yet.
 pub struct Walked {
@@ -75,7 +72,8 @@ impl Producer for Walked {
         let mut walk = self.asked.walk(&self.db)?;
         let mut chunks = Chunks::new(u64::MAX, self.db.is_restricted());
         loop {
-            let entities = walk.next(out.page_rows(chunks.waiting()).min(PULLED as u64) as usize)?;
+            let entities =
+                walk.next(out.page_rows(chunks.waiting()).min(pull.batch_rows() as u64) as usize)?;
             if entities.is_empty() {
                 break;
             }

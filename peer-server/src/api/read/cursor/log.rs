@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use annals_peer::db::internal::LogAhead;
 use annals_peer::db::{AttrId, Datom, Db, EntityId, T, TxBody, Value};
 use annals_peer::query::policy::FeedReader;
 use annals_wire::db::DatomChunk;
@@ -120,8 +121,10 @@ impl Producer for Log {
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {
         let mut chunk = DatomChunk::with_t().in_format(out.row_format());
+        let mut ahead = LogAhead::new(self.left == u64::MAX && out.takes_all_rows());
         while self.next < self.end && self.left > 0 {
             let source = self.feed.as_ref().map_or(&self.db, |feed| feed.reader.present());
+            ahead.advance(source, self.next, self.end);
             let bodies = source.log(self.next, self.end, TRANSACTIONS)?;
             let Some(last) = bodies.last() else { break };
             self.next = T(last.t.0 + 1);

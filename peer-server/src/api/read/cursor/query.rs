@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error, read_one};
+use annals_edn::{Code, Edn, Error};
 use annals_peer::db::Db;
 use annals_peer::query::ast::Input;
 use annals_peer::query::functions::Function;
-use annals_peer::query::internal::{bound_page, pattern_warnings, query_warnings};
-use annals_peer::query::{
-    Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits,
-    Resources, RowBatch, Rows, Shaper, Timer,
+use annals_peer::query::internal::{
+    PullBatches, bound_page, next_rows, pattern_warnings, query_warnings, with_all_rows, with_limit,
 };
-use annals_results::internal::reported;
+use annals_peer::query::{
+    Argument, Datum, Explanation, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits, Resources,
+    RowBatch, Rows, Shaper, Timer,
+};
+use annals_results::internal::{prepared_header, reported};
 pub use annals_results::queries::entities;
-use annals_results::queries::{self, header, is_main, prepare, text_of, too_few};
-use annals_results::types::Types;
+use annals_results::queries::{self, is_main, prepare, text_of, too_few};
 use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1::query_input::Input as Given;
@@ -32,16 +33,17 @@ use super::warnings::{observed, with_warnings};
 use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::QUERY_BYTES;
-use crate::api::read::plans::{CachedQueries, Plans};
+use crate::api::read::plans::{CachedQueries, ParsedPattern, Plans, parse_pattern};
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
+use crate::api::read::result_version;
 use crate::scheduler::Job;
 
-/// The number of rows whose entities are pulled in one batch.
-const PULLED_ROWS: usize = 256;
 /// A query that takes this long keeps its plan with row counts, for the slow-query log.
 const PLAN_KEPT_AFTER: Duration = Duration::from_millis(10);
 /// The start of the names of the search functions.
 const SEARCH: &str = "fulltext";
+/// The functions that accept a time zone.
+const CALENDAR: [&str; 3] = ["date-trunc", "date-part", "date-add"];
 
 /// A query with its resolved inputs.
 pub struct Ask {
@@ -211,6 +213,9 @@ impl Ask {
         let (position, limit) = (position(&self.window)?, self.window.limit.unwrap_or(u64::MAX));
         let count = || -> Result<u64> {
             let mut rows = prepared.run_from(&self.arguments, self.budget.context(job), &position)?;
+            if self.window.limit.is_none() {
+                rows = with_all_rows(rows);
+            }
             let mut count = 0;
             while count < limit
                 && let Some(batch) = rows.next()?
@@ -276,10 +281,8 @@ fn lead(position: &Position) -> Option<Lead> {
 
 impl Producer for Run {
     fn header(&self) -> v1::ResultHeader {
-        let query = &self.prepared.checked().query;
         let db = database(&self.arguments);
-        let types = Types::of(self.prepared.checked(), &self.arguments);
-        let header = header(self.texts.main(), query, |element| types.of_column(element));
+        let header = prepared_header(self.texts.main(), &self.prepared, &self.arguments);
         v1::ResultHeader {
             incarnation: db.map_or_else(Bytes::new, |db| incarnation_to_wire(db.incarnation())),
             basis_t: db.map_or(0, |db| db.basis().0),
@@ -293,13 +296,20 @@ impl Producer for Run {
 }
 
 impl Run {
-    /// Whether the query searches. A nested query, which includes a stored function, is among its constants or inputs.
-    pub(crate) fn is_search(&self) -> bool {
+    /// The version of what the result depends on besides the data.
+    pub(crate) fn result_version(&self) -> u64 {
+        result_version::version(self.calls(&[SEARCH]), self.calls(&CALENDAR))
+    }
+
+    /// Whether the query calls a function whose name starts with one of `names`. A nested query, which includes a
+    /// stored function, is among its constants or inputs.
+    fn calls(&self, names: &[&str]) -> bool {
         let query = &self.prepared.checked().query;
-        let is_given = |argument: &Argument| matches!(argument, Argument::Form(form) if names_search(form));
-        query.find_call(|function| function.name().starts_with(SEARCH)).is_some()
+        let is_given =
+            |argument: &Argument| matches!(argument, Argument::Form(form) if mentions(form, names));
+        query.find_call(|function| names.iter().any(|name| function.name().starts_with(name))).is_some()
             || query.find_call(|function| function == Function::Query).is_some()
-                && (query.constants.iter().any(|constant| names_search(&constant.form))
+                && (query.constants.iter().any(|constant| mentions(&constant.form, names))
                     || self.arguments.iter().any(is_given))
     }
 
@@ -309,6 +319,11 @@ impl Run {
         let mut shaper = shaper.cancelled_by(self.job.flag()).governed_by(&self.job);
         let mut rows =
             child_span!("plan").in_scope(|| self.prepared.run_from(&self.arguments, ctx, &self.position))?;
+        match self.limit {
+            Some(limit) => rows = with_limit(rows, limit),
+            None if out.takes_all_rows() => rows = with_all_rows(rows),
+            None => {}
+        }
         let is_restricted = |argument: &Argument| matches!(argument, Argument::Db(db) if db.is_restricted());
         let chunks = Chunks::new(self.limit.unwrap_or(u64::MAX), self.arguments.iter().any(is_restricted));
         let delivered = child_span!("execute").in_scope(|| self.deliver(&mut rows, &mut shaper, chunks, out));
@@ -328,12 +343,13 @@ impl Run {
         out: &mut dyn Sink,
     ) -> Result<()> {
         while !chunks.is_full() {
-            let batch = rows.next()?;
+            let least = if out.takes_all_rows() { chunks.left().min(shaper.batch_rows() as u64) } else { 0 };
+            let mark = |count: usize, position: &Position| {
+                lead(position).into_iter().for_each(|lead| out.mark(chunks.waiting() + count as u64, lead));
+            };
+            let batch = next_rows(rows, least as usize, mark)?;
             out.warn(chunks.waiting(), observed(&self.job, &self.texts, &self.arguments));
             let Some(batch) = batch else { break };
-            if let Some(lead) = lead(rows.position()) {
-                out.mark(chunks.waiting() + batch.rows as u64, lead);
-            }
             let wanted = match shaper.pulls() {
                 true => self.pull_and_take(&batch, shaper, &mut chunks, out)?,
                 false => chunks.take(batch, out)?,
@@ -357,7 +373,7 @@ impl Run {
         let mut rest = &rows[..];
         while !rest.is_empty() {
             // A part ends with its page, so that its warnings are about that page.
-            let count = out.page_rows(chunks.waiting()).min(rest.len().min(PULLED_ROWS) as u64);
+            let count = out.page_rows(chunks.waiting()).min(rest.len().min(shaper.batch_rows()) as u64);
             let part;
             (part, rest) = rest.split_at(count as usize);
             let columns = batch.columns.iter().map(|column| column.gather(part)).collect();
@@ -378,11 +394,11 @@ impl Run {
     }
 }
 
-fn names_search(form: &Edn) -> bool {
-    form.as_symbol().is_some_and(|symbol| symbol.name().starts_with(SEARCH))
-        || form.as_str().is_some_and(|text| text.contains(SEARCH))
-        || form.as_seq().unwrap_or_default().iter().any(names_search)
-        || form.as_map().unwrap_or_default().iter().any(|(_, value)| names_search(value))
+fn mentions(form: &Edn, names: &[&str]) -> bool {
+    form.as_symbol().is_some_and(|symbol| names.iter().any(|name| symbol.name().starts_with(name)))
+        || form.as_str().is_some_and(|text| names.iter().any(|name| text.contains(name)))
+        || form.as_seq().unwrap_or_default().iter().any(|item| mentions(item, names))
+        || form.as_map().unwrap_or_default().iter().any(|(_, value)| mentions(value, names))
 }
 
 /// Pulls each entity of a request.
@@ -390,23 +406,23 @@ fn names_search(form: &Edn) -> bool {
 /// # Errors
 /// An invalid pattern or entity identifier; `CANCELLED`.
 pub fn pull(db: &Db, request: &v1::PullRequest, job: &Job) -> Result<Vec<v1::Value>> {
-    Ok(pull_with_warnings(db, request, job)?.0)
+    Ok(pull_with_warnings(db, request, parse_pattern(&request.pattern), job)?.0)
 }
 
-/// As [`pull`], with the likely mistakes.
+/// As [`pull`], given the outcome of parsing the pattern. Also returns the likely mistakes.
 pub(crate) fn pull_with_warnings(
     db: &Db,
     request: &v1::PullRequest,
+    parsed: Result<ParsedPattern>,
     job: &Job,
 ) -> Result<(Vec<v1::Value>, Vec<v1::WarningDetail>)> {
     let main = Texts::new("pattern", &request.pattern);
-    let form = read_one(&request.pattern).map_err(|error| main.told(error))?;
-    let pattern = Pattern::parse(&form).map_err(|error| main.told(error))?;
+    let (pattern, form) = &*parsed.map_err(|error| main.told(error))?;
     let (entities, texts) = entities(db, main, &request.entities, &request.entity_refs)?;
-    let pull = Pull::new(db, &pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
+    let pull = Pull::new(db, pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
     let pulled =
         pull.and_then(|mut pull| pull.run_identified(&entities)).map_err(|error| texts.told(error))?;
-    let mut warnings = reported(&texts, pattern_warnings(db, &form));
+    let mut warnings = reported(&texts, pattern_warnings(db, form));
     warnings.extend(observed(job, &texts, &[]));
     Ok((pulled.iter().map(from_edn).collect(), warnings))
 }

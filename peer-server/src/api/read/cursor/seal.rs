@@ -21,12 +21,11 @@
 //! Numbers are big-endian. Encryption and padding hide the lead, because the choice of a lead depends on the plan and on
 //! batch boundaries, and so on hidden facts.
 
-use std::sync::Arc;
-
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};
 use annals_transport::Principal;
 use annals_transport::auth::{AccessControl, TokenKey};
+use annals_transport::internal::fingerprints;
 use annals_wire::error::RECONNECT;
 
 use super::token::{LEAD_BYTES, Lead, ORDER, TOKEN_BYTES, Token, damaged};
@@ -57,18 +56,29 @@ pub(crate) struct Terms {
 #[derive(Clone)]
 pub(crate) struct Seal {
     /// `None` until the cluster version is finalized.
-    secret: Option<TokenKey>,
+    secret: Option<Secret>,
     revision: u64,
-    principal: Arc<str>,
     accepts_unsealed: bool,
+}
+
+/// A key, with its own fingerprint and that of the principal.
+#[derive(Clone)]
+struct Secret {
+    key: TokenKey,
+    fingerprint: [u8; 4],
+    principal: [u8; 8],
 }
 
 impl Seal {
     pub(crate) fn new(access: &AccessControl, principal: &Principal) -> Seal {
         // In this order, a secret is never paired with a later revision than that of its replacement.
-        let (revision, secret) = (access.revision(), access.token_secret().map(TokenKey::new));
-        let accepts_unsealed = !principal.has_policy() && (principal.is_certificate() || secret.is_none());
-        Seal { secret, revision, principal: principal.id().clone(), accepts_unsealed }
+        let (revision, key) = (access.revision(), access.token_secret().map(TokenKey::new));
+        let accepts_unsealed = !principal.has_policy() && (principal.is_certificate() || key.is_none());
+        let secret = key.map(|key| {
+            let (fingerprint, principal) = fingerprints(&key, principal);
+            Secret { key, fingerprint, principal }
+        });
+        Seal { secret, revision, accepts_unsealed }
     }
 
     /// The bytes of a token. Without a secret, they are those that earlier releases read.
@@ -81,12 +91,12 @@ impl Seal {
         let secret = self.secret.as_ref()?;
         let mut bytes = Vec::with_capacity(TOKEN_BYTES / 2);
         bytes.extend([format, ORDER]);
-        bytes.extend(secret.fingerprint());
+        bytes.extend(secret.fingerprint);
         put(&mut bytes, self.revision);
         bytes.extend([0; TokenKey::MAC_BYTES]);
-        bytes.extend(secret.of_principal(&self.principal));
+        bytes.extend(secret.principal);
         append(&mut bytes);
-        secret.seal(&mut bytes, HEADER_BYTES);
+        secret.key.seal(&mut bytes, HEADER_BYTES);
         Some(bytes)
     }
 
@@ -125,13 +135,13 @@ impl Seal {
         if reader.0.len() < TokenKey::MAC_BYTES || bytes.len() > TOKEN_BYTES || order != ORDER {
             return Err(damaged());
         }
-        let Some(secret) = self.secret.as_ref().filter(|secret| secret.fingerprint() == fingerprint) else {
+        let Some(secret) = self.secret.as_ref().filter(|secret| secret.fingerprint == fingerprint) else {
             let rotated =
                 "the resume token was sealed with a secret that has been replaced, or by another cluster";
             return Err(if revision > self.revision { behind() } else { expired(rotated) });
         };
-        let body = secret.open(bytes, HEADER_BYTES).ok_or_else(damaged)?;
-        if !body.starts_with(&secret.of_principal(&self.principal)) {
+        let body = secret.key.open(bytes, HEADER_BYTES).ok_or_else(damaged)?;
+        if !body.starts_with(&secret.principal) {
             return Err(Error::new(
                 Code::CursorMismatch,
                 "the resume token was issued to a different principal",

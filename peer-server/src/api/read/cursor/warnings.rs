@@ -9,9 +9,13 @@ use crate::scheduler::Job;
 
 /// The warnings of `job` since the previous call.
 pub(super) fn observed(job: &Job, texts: &Texts, arguments: &[Argument]) -> Vec<v1::WarningDetail> {
+    let warnings = job.observations.take_warnings();
+    if warnings.is_empty() {
+        return Vec::new();
+    }
     let forms =
         arguments.iter().filter_map(|it| if let Argument::Form(form) = it { Some(form) } else { None });
-    reported(texts, locate_observed(texts, forms, job.observations.take_warnings()))
+    reported(texts, locate_observed(texts, forms, warnings))
 }
 
 /// Adds the warnings that are known before a read runs to its header, also as text for clients of 0.2.0.

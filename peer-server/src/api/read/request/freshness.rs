@@ -82,11 +82,13 @@ impl Resolver<'_> {
 
     /// The database once it includes `t`.
     pub(super) async fn reached(&self, database: &Database, t: u64) -> Result<Db> {
-        if self.api.forward.is_last_resort() {
+        if database.basis() >= t {
+            return Ok(database.db());
+        } else if self.api.forward.is_last_resort() {
             // Its client tries each server once, instead of reconnecting until its timeout.
             return Box::pin(database.reached(t, Duration::ZERO)).await;
         }
-        self.api.forward.await_basis(database.reached(t, self.wait())).await
+        Box::pin(self.api.forward.await_basis(database.reached(t, self.wait()))).await
     }
 
     /// Whether the read is at a fixed t.

@@ -37,7 +37,7 @@ pub(super) struct Transaction {
 
 /// Creates the transaction token of a response, once its read has ended.
 #[derive(Default)]
-pub(in crate::api::read) struct NextToken(Option<(TokenSeal, Snapshot)>);
+pub(in crate::api::read) struct NextToken(Option<Box<(TokenSeal, Snapshot)>>);
 
 impl NextToken {
     pub(in crate::api::read) fn is_needed(&self) -> bool {
@@ -46,7 +46,7 @@ impl NextToken {
 
     /// Adds the attributes that the pulls of `job` have truncated.
     pub(in crate::api::read) fn after(mut self, job: &Job) -> NextToken {
-        if let Some((_, snapshot)) = &mut self.0 {
+        if let Some((_, snapshot)) = self.0.as_deref_mut() {
             job.observations.truncated().into_iter().for_each(|a| note_truncated(snapshot, a));
         }
         self
@@ -54,7 +54,7 @@ impl NextToken {
 
     /// Empty outside a transaction.
     pub(in crate::api::read) fn issue(self) -> Result<Bytes> {
-        self.0.map_or_else(|| Ok(Bytes::new()), |(seal, snapshot)| seal.close(snapshot))
+        self.0.map_or_else(|| Ok(Bytes::new()), |token| token.0.close(token.1))
     }
 }
 
@@ -72,7 +72,7 @@ impl Resolver<'_> {
             return Ok(NextToken::default());
         };
         let transaction = Box::pin(self.open_transaction(wanted, state, needs_report)).await?;
-        let token = NextToken(Some((transaction.seal.clone(), transaction.snapshot.clone())));
+        let token = NextToken(Some(Box::new((transaction.seal.clone(), transaction.snapshot.clone()))));
         self.transaction = Some(Box::new(transaction));
         Ok(token)
     }

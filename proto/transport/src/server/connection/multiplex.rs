@@ -34,7 +34,7 @@ use crate::auth::routes;
 use crate::context::TraceParent;
 use crate::front_end::panicked;
 use crate::process::memory::{RequestMemory, with_room_for};
-use crate::process::repoll::Repolled;
+use crate::process::repoll::{OnWake, Repolled};
 use crate::server::middleware::direct::{Head, Sender};
 use crate::server::unreadable_request;
 use methods::{Encoded, Methods, Responses, is_carried};
@@ -117,10 +117,11 @@ impl Session {
     /// rejected until the others have ended.
     async fn run(
         mut self,
-        mut requests: Streaming<MultiplexRequest>,
+        requests: Streaming<MultiplexRequest>,
         responses: mpsc::Sender<MultiplexResponse>,
     ) -> Result<(), Error> {
-        let mut draining = pin!(self.connection.shared.readiness.draining().cancelled_owned());
+        let mut draining = pin!(OnWake::new(self.connection.shared.readiness.draining().cancelled_owned()));
+        let mut requests = OnWake::new(requests);
         let (mut is_open, mut unsent_since) = (true, Instant::now());
         loop {
             let (is_idle, was_empty) = (self.running.is_empty(), self.unsent.is_empty());
@@ -132,8 +133,8 @@ impl Session {
                     self.unsent.extend(ended.inspect(|(outcome, _)| drop(self.handles.remove(&outcome.number))));
                 }
                 () = &mut draining, if is_open && is_idle => is_open = false,
-                request = requests.message(), if accepts => {
-                    match request.map_err(|status| unreadable_request(&status))? {
+                request = requests.next(), if accepts => {
+                    match request.transpose().map_err(|status| unreadable_request(&status))? {
                         Some(request) => self.accept(request)?,
                         None => is_open = false,
                     }

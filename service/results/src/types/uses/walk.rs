@@ -17,13 +17,14 @@ static NUMBER: LazyLock<Arc<Attribute>> = LazyLock::new(|| of_type("number", Val
 static TEXT: LazyLock<Arc<Attribute>> = LazyLock::new(|| of_type("text", ValueType::String).into());
 
 /// The functions other than arithmetic whose result is a number.
-const NUMERIC: [&str; 30] = [
+const NUMERIC: [&str; 31] = [
     "abs",
     "basis-t",
     "bigdec",
     "bigint",
     "cosine",
     "count",
+    "date-part",
     "day",
     "dec",
     "dot",

@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/files",
-        "messages < record < spelling < reading < text < json < cell < schema < names < sheet < workbook < source < \
+        "spool < messages < record < spelling < reading < text < json < cell < schema < names < sheet < workbook < source < \
          evidence < plan < precision",
     ),
 ];

@@ -163,6 +163,7 @@ async fn on_cluster(channel: &Channel, bearer: Option<&Bearer>) -> Vec<Outcome> 
         "SegmentService/Hold" Everywhere(Node), HoldRequest {};
         "SegmentService/BuildIndex" Everywhere(Node), BuildIndexRequest {};
         "SegmentService/RenewLeases" Everywhere(Node), RenewLeasesRequest {};
+        "SegmentService/ShareHotSegments" Everywhere(Node), ShareHotSegmentsRequest {};
         "FeedService/Subscribe" Everywhere(Node), SubscribeRequest {};
         "RaftService/AppendEntries" Everywhere(Node), AppendEntriesRequest {};
         "RaftService/Vote" Everywhere(Node), VoteRequest {};

@@ -14,6 +14,11 @@ fn run(folder: &Folder, arguments: &str, variables: &[(&str, &str)]) -> (Option<
 async fn a_doctor_finds_nothing_where_nothing_is_wrong_and_names_what_is() {
     let cluster = Cluster::start(1).await;
     let folder = &cluster.folder;
+    let config = folder.read("peer.toml");
+    let unnamed = Vec::from_iter(config.lines().filter(|line| !line.starts_with("id = ")));
+    folder.write("unnamed.toml", unnamed.join("\n"));
+    let (code, output) = run(folder, "doctor --config unnamed.toml", &[]);
+    assert_eq!(code, Some(0), "{output}");
     let (code, told) = run(folder, "doctor --config peer.toml", &[]);
     assert_eq!(code, Some(0), "{told}");
     for part in ["ok    certificate: ", "names node peer", "ok    reach: 127.0.0.1:", "ok    clock: "] {

@@ -88,6 +88,11 @@ impl Lowering<'_> {
         found
     }
 
+    /// The context of the stage after `nodes`, in which the `given` variables are bound.
+    pub(super) fn names_after(&self, nodes: &[Node], around: &OuterNames, given: VarSet) -> OuterNames {
+        OuterNames { held: self.holdings(nodes, &around.held), places: FxHashMap::default(), given }
+    }
+
     /// Splits the variables of `nodes` whose values need conversion for their positions. True if any were split, here
     /// or inside an `or`.
     pub(super) fn resolve_names(&mut self, nodes: &mut Conjunction, around: &OuterNames) -> bool {

@@ -10,6 +10,7 @@ use annals_db::{Cardinality, ValueType};
 use rustc_hash::FxHashMap;
 
 use super::{Rewriter, value_type};
+use crate::functions::Function;
 use crate::plan::logical::computed::{Computed, SourceAttribute};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, Node};
 use crate::syntax::ast::Binding;
@@ -37,6 +38,7 @@ impl Rewriter<'_> {
         let mut nodes = std::mem::take(&mut self.logic.main);
         let mut positions = Positions::default();
         positions.add(&nodes, false);
+        self.logic.stages.iter().for_each(|stage| positions.add(&stage.nodes, false));
         let (first, mut before) = (self.logic.fixed.len(), usize::MAX);
         while nodes.len() < before {
             before = nodes.len();
@@ -157,6 +159,9 @@ impl Positions {
                 Node::Tuple(_) | Node::Rows(_) => self.excluded.join(&node.vars()),
                 // The body of a `not` may have become a rule that binds the same variables.
                 Node::Rule(_) if negated => self.excluded.join(&node.vars()),
+                Node::Bind(call, _) if call.function == Function::NO_MATCH => {
+                    self.excluded.join(&node.vars())
+                }
                 Node::Not(not) => self.add(&not.body, true),
                 Node::Or(or) => or.branches.iter().for_each(|branch| self.add(branch, negated)),
                 _ => {}

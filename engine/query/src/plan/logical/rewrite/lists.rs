@@ -21,7 +21,7 @@ impl Rewriter<'_> {
     /// Rewrites each `ground` of a literal, also inside `not` and `or`.
     pub(super) fn analyze_lists(&mut self) {
         let mut main = std::mem::take(&mut self.logic.main);
-        self.lists_in(&mut main, &self.query.basis());
+        self.lists_in(&mut main, &self.logic.outputs(self.query));
         self.logic.main = main;
     }
 

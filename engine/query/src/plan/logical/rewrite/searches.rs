@@ -30,7 +30,8 @@ impl Rewriter<'_> {
         let is_bound_here = !self.fixed.has(text)
             && call.vars().chain(binding.vars()).filter(|it| *it == text).count() == 1
             && others().all(|node| node.needs().has(text) || !node.vars().has(text));
-        let is_used = self.query.basis().contains(&text) || others().any(|node| node.vars().has(text));
+        let is_used =
+            self.logic.outputs(self.query).contains(&text) || others().any(|node| node.vars().has(text));
         (is_bound_here && is_used).then_some((entity, text))
     }
 }

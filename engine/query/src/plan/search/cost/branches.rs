@@ -1,4 +1,4 @@
-//! Estimates the fan-out of an `or` without planning its branches.
+//! Estimates the fan-out of an `or` or an `optional` without planning its branches.
 
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
@@ -6,6 +6,9 @@ use rustc_hash::FxHashMap;
 use super::{AccessMethod, AccessPath, OUT_ROW, PathContext, Pricing, bounds};
 use crate::plan::logical::{Call, Node, OrNode};
 use crate::values::variable::VarSet;
+
+/// One node of an `optional`, for one row.
+const OPTIONAL_NODE: f64 = 80.0;
 
 impl Pricing<'_, '_> {
     pub(super) fn or(
@@ -27,6 +30,33 @@ impl Pricing<'_, '_> {
         let branch = if open && !before.unit { 1e6 } else { 300.0 };
         let each = branch * or.branches.len() as f64 + ratio * OUT_ROW;
         Ok(AccessPath::each(AccessMethod::Plain, ratio, 0.0, each))
+    }
+
+    /// The cost of `or`, an `optional` with this body and these outputs. It keeps every row, unless an output is bound.
+    pub(super) fn optional(
+        &mut self,
+        or: &OrNode,
+        (body, outputs): (&[Node], VarSet),
+        before: PathContext<'_>,
+        most: f64,
+    ) -> Result<AccessPath, Error> {
+        let mut bound = self.fixed.clone();
+        bound.join(&or.required);
+        let matches = match body.iter().any(|node| matches!(node, Node::Data(_))) {
+            true => self.guess(
+                body,
+                PathContext { bound: &bound, unit: bound == *self.fixed, skewed: false },
+                &outputs,
+            )?,
+            false => 1.0,
+        };
+        let ratio = if before.bound.meets(&outputs) { 0.5 } else { matches.clamp(1.0, most) };
+        Ok(AccessPath::each(
+            AccessMethod::Plain,
+            ratio,
+            0.0,
+            OPTIONAL_NODE * body.len() as f64 + matches * OUT_ROW,
+        ))
     }
 
     /// Estimates the fan-out of a conjunction that binds `outs`. Each connected part has that of its most selective

@@ -22,7 +22,7 @@ pub(crate) fn anchors(logic: &LogicalPlan, wanted: Option<WantedOrder>) -> Ancho
     let mut arguments = VarSet::default();
     for (var, from) in &logic.fixed {
         let varies = match from {
-            Fixed::Const(_) => false,
+            Fixed::Const(_) | Fixed::Absent(_) => false,
             Fixed::Input(..) | Fixed::Given(_) | Fixed::Computed(_) => true,
             Fixed::Identifier(of, _) | Fixed::Typed(of, _) | Fixed::After(of) => arguments.has(*of),
         };

@@ -105,7 +105,8 @@ fn environment(endpoint: &str, more: &[(&str, &str)]) -> Environment {
 fn bucket(server: &MockServer, timeouts: Timeouts, more: &[(&str, &str)]) -> Bucket {
     let url = Url::parse("s3://test").unwrap();
     let (objects, _) = connect(Provider::Amazon, &url, &environment(&server.url(), more)).unwrap();
-    Bucket { objects, remote: Remote::new(url.into(), timeouts).unwrap(), own: true, is_made: false.into() }
+    let remote = Remote::new(url.into(), timeouts).unwrap();
+    Bucket { objects, remote, own: true, is_made: false.into(), uplink: Arc::default() }
 }
 
 /// The bucket as a backup of `source`.

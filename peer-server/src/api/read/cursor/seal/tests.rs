@@ -4,7 +4,12 @@ use super::*;
 
 fn seal(secret: Option<u8>, revision: u64, principal: &str) -> Seal {
     let secret = secret.map(|byte| TokenKey::new([byte; 32]));
-    Seal { secret, revision, principal: principal.into(), accepts_unsealed: false }
+    let secret = secret.map(|key| Secret {
+        fingerprint: key.fingerprint(),
+        principal: key.of_principal(principal),
+        key,
+    });
+    Seal { secret, revision, accepts_unsealed: false }
 }
 
 fn sample(databases: usize, has_policy: bool, lead_bytes: usize) -> (Token, Terms) {

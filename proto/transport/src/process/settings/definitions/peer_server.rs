@@ -105,6 +105,14 @@ const LOADING: &[Definition] = &[
     .default("1000")
     .unit("databases")
     .exceeded("A database is loaded on first use"),
+    optional(
+        "warm_up_seconds",
+        "The longest that a starting server [warms its cache](operating.md#warm-caches) before it is ready. 0 turns \
+         that off",
+    )
+    .default("30")
+    .unit("s")
+    .exceeded("The server becomes ready with a partly warm cache"),
 ];
 
 const QUOTAS: &[Definition] = &[

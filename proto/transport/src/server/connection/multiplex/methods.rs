@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use annals_wire::internal::Encode;
 use annals_wire::v1::query_service_server::QueryService;
 use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{Message, to_status};
@@ -72,16 +73,16 @@ impl<Q: QueryService, T: TransactService> Methods for (Q, T) {
     }
 }
 
-fn unary<'a, Q: Message + Default, A: Message + 'a>(
+fn unary<'a, Q: Message + Default, A: Encode + 'a>(
     request: Encoded,
     out: &'a mut Responses,
     method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<A>, Status>>,
 ) -> Served<'a> {
     let response = request.decode().map(method);
-    Box::pin(async { out.push(response?.await?.get_ref()) })
+    Box::pin(async { out.push(response?.await?.into_inner()) })
 }
 
-fn streaming<'a, Q: Message + Default, A: Message, S>(
+fn streaming<'a, Q: Message + Default, A: Encode, S>(
     request: Encoded,
     out: &'a mut Responses,
     method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<S>, Status>>,
@@ -93,7 +94,7 @@ where
     Box::pin(async {
         let mut messages = pin!(response?.await?.into_inner());
         while let Some(message) = messages.next().await {
-            out.push(&message?)?;
+            out.push(message?)?;
         }
         Ok(())
     })
@@ -108,7 +109,7 @@ impl Encoded {
 
 impl Responses {
     /// Adds a response. If there is no room for it, the call counts as cancelled.
-    fn push(&mut self, message: &impl Message) -> Result<(), Status> {
+    fn push(&mut self, message: impl Encode) -> Result<(), Status> {
         let length = message.encoded_len();
         self.bytes += length;
         self.is_too_large = self.bytes > RESPONSE_BYTES || self.buffers.reserve(self.bytes).is_err();
@@ -119,7 +120,7 @@ impl Responses {
             )));
         }
         let mut encoded = Vec::with_capacity(length);
-        message.encode_raw(&mut encoded);
+        message.append_to(&mut encoded);
         self.messages.push(encoded.into());
         Ok(())
     }

@@ -64,6 +64,11 @@ impl Flow {
         flattener.parameters(call, &mut scope, &site);
         flattener.query(checked, &mut scope, &site);
         let mut flow = flattener.flow;
+        let is_construct =
+            |atom: &Atom| matches!(atom.form, Form::Call { function, .. } if function.marks_construct());
+        if flow.atoms.iter().any(is_construct) {
+            return Err(crate::database_hooks::predicate::unsupported_construct());
+        }
         if flow.atoms.len() > MAX_ATOMS {
             let message = format!("the predicate has more than {MAX_ATOMS} clauses with its rules inlined");
             return Err(Error::new(Code::QueryTooComplex, message));

@@ -217,6 +217,7 @@ fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
         Function::Compare(_) | Function::Equal | Function::NotEqual | Function::SameNumber => 0,
         // `Identify` returns exactly what its position accepts.
         Function::Missing | Function::Identify(_) => 0,
+        Function::NO_MATCH => 0,
         Function::TxIds => INTEGERS,
         Function::Arithmetic(_) => INTEGERS | bigints,
         Function::TxData if slot != 2 => INTEGERS,

@@ -1,0 +1,103 @@
+//! Lowers the inputs, and the `given` clauses that depend on them.
+//!
+//! Whether an optional input is nil is known here, so its `given` is dropped or inlined before anything is planned.
+
+use annals_edn::{Code, Error};
+
+use super::{Lowering, Scope};
+use crate::functions::Function;
+use crate::plan::logical::{Conjunction, Fixed, InputPattern, Node};
+use crate::syntax::ast::{Binding, Clause, Input, Or};
+use crate::syntax::constructs::with_inner_joins;
+use crate::values::variable::VarId;
+
+impl Lowering<'_> {
+    /// Single values become fixed variables, and the rest become nodes. The `optional` inputs accept nil.
+    pub(super) fn inputs(&mut self, optional: &[usize], is_nil: &dyn Fn(usize) -> bool) -> Conjunction {
+        let mut nodes = Conjunction::new();
+        for (input, form) in self.query.inputs.iter().enumerate() {
+            let Input::Binding(binding, _) = form else { continue };
+            let is_optional = optional.contains(&input);
+            self.guards.extend(binding.vars().filter(|_| is_optional).map(|var| (var, !is_nil(input))));
+            match binding {
+                _ if is_optional && is_nil(input) => {
+                    binding.vars().for_each(|var| self.fix(var, Fixed::Absent(input), &mut nodes));
+                }
+                Binding::Blank => {}
+                Binding::Scalar(var) => self.fix(*var, Fixed::Input(input, None), &mut nodes),
+                Binding::Tuple(slots) => self.tuple_input(input, slots, &mut nodes),
+                Binding::Collection(var) => nodes.push(self.rows_input(input, vec![*var], true)),
+                Binding::Relation(slots) => {
+                    let slots = self.distinct_terms(slots.clone(), &mut nodes);
+                    nodes.push(self.rows_input(input, slots, false));
+                }
+            }
+        }
+        nodes
+    }
+
+    fn tuple_input(&mut self, input: usize, slots: &[Option<VarId>], nodes: &mut Conjunction) {
+        let slots = self.distinct_terms(slots.to_vec(), nodes);
+        for (slot, var) in slots.into_iter().enumerate() {
+            if let Some(var) = var {
+                self.fix(var, Fixed::Input(input, Some(slot)), nodes);
+            }
+        }
+    }
+
+    /// Registers `var` and its resolved forms as fixed variables.
+    fn fix(&mut self, var: VarId, value: Fixed, nodes: &mut Conjunction) {
+        if self.fixed.iter().any(|(known, _)| *known == var) {
+            let twin = self.fresh();
+            nodes.push(Node::Same(var, twin));
+            return self.fixed.push((twin, value));
+        }
+        self.fixed.push((var, value));
+        self.bigints.add(var);
+        let given = self.given.iter().enumerate().filter(|(_, given)| given.given == var);
+        let resolved = |at| if let Fixed::Absent(_) = value { value } else { Fixed::Given(at) };
+        self.fixed.extend(given.map(|(i, given)| (given.resolved, resolved(i))));
+    }
+
+    fn rows_input(&mut self, input: usize, slots: Vec<Option<VarId>>, collection: bool) -> Node {
+        self.bigints.extend(slots.iter().flatten().copied());
+        let mut resolved = Vec::new();
+        for (slot, var) in slots.iter().enumerate() {
+            let given = self.given.iter().enumerate().filter(|(_, given)| Some(given.given) == *var);
+            resolved.extend(given.map(|(i, given)| (slot, i, given.resolved)));
+        }
+        Node::Rows(InputPattern { input, slots, collection, resolved })
+    }
+
+    /// Lowers the `given` that `or` represents.
+    pub(super) fn given(
+        &mut self,
+        or: &Or,
+        (guard, body): (VarId, &[Clause]),
+        scope: &mut Scope,
+        out: &mut Conjunction,
+    ) -> Result<(), Error> {
+        let guard = self.var(guard, &mut scope.names, scope.open);
+        let clauses = match self.guards.get(&self.plain(guard)) {
+            Some(true) => body,
+            Some(false) => &or.branches[0],
+            // Such a rule receives nil for an identifier that matches nothing.
+            None if self.component.is_some() => {
+                return Err(Error::new(Code::InvalidRule, "given is not allowed in a recursive rule")
+                    .at(or.at.0)
+                    .hint("apply the filter to the result of the rule"));
+            }
+            None => return self.or(or, scope, out),
+        };
+        with_inner_joins(clauses).iter().try_for_each(|clause| self.clause_in(clause, scope, out))
+    }
+}
+
+/// Removes what remains of each `given` whose input is absent. One stays if there is no other node.
+pub(super) fn drop_absent_filters(nodes: &mut Conjunction) {
+    let is_absent = |node: &Node| matches!(node, Node::Filter(call) if call.function == Function::IS_ABSENT);
+    match nodes.iter().all(is_absent) {
+        true => nodes.truncate(1),
+        false => nodes.retain(|node| !is_absent(node)),
+    }
+}

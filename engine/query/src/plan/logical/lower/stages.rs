@@ -1,0 +1,61 @@
+//! Lowers `:where`, which its windows split into stages.
+
+use annals_edn::Error;
+use rustc_hash::FxHashMap;
+
+use super::inputs::drop_absent_filters;
+use super::names::OuterNames;
+use super::{Lowering, Scope};
+use crate::plan::logical::{Conjunction, Node, Stage};
+use crate::syntax::ast::{Binding, Clause, SourceId, visit_vars};
+use crate::syntax::constructs::with_inner_joins;
+use crate::syntax::window::Window;
+use crate::values::variable::VarSet;
+
+impl Lowering<'_> {
+    /// The nodes before the first window, and the later stages. Each of `inputs` joins the first stage that uses it, so
+    /// that it does not multiply the rows of an earlier window.
+    pub(super) fn stages(&mut self, mut inputs: Conjunction) -> Result<(Conjunction, Vec<Stage>), Error> {
+        let mut scope = Scope { names: FxHashMap::default(), caller: SourceId::CALLER, open: true };
+        let (mut main, mut stages) = (Conjunction::new(), Vec::<Stage>::new());
+        let (mut rows, mut outer) = (VarSet::default(), OuterNames::default());
+        let mut left = self.query.clauses.as_slice();
+        loop {
+            let end = left.iter().position(|clause| clause.as_window().is_some());
+            let (clauses, rest) = left.split_at(end.unwrap_or(left.len()));
+            let window = rest.first().and_then(Clause::as_window);
+            clauses.iter().for_each(|clause| visit_vars(clause, &mut |var| rows.extend([var])));
+            rows.extend(window.into_iter().flat_map(|(call, _)| call.vars()));
+            let mut nodes = take_inputs(&mut inputs, &mut rows, window.is_none());
+            with_inner_joins(clauses)
+                .iter()
+                .try_for_each(|clause| self.clause_in(clause, &mut scope, &mut nodes))?;
+            drop_absent_filters(&mut nodes);
+            self.resolve_names(&mut nodes, &outer);
+            let earlier = stages.last_mut().map_or(&mut main, |stage| &mut stage.nodes);
+            *earlier = nodes;
+            let Some((call, result)) = window else { return Ok((main, stages)) };
+            self.enter(&rest[0])?;
+            let node = Node::Bind(self.call(call, &mut scope), Binding::Scalar(result));
+            let window = Window::of(self.query, call)?.renamed(|var| self.plain(var));
+            let own = rows.without(&self.fixed.iter().map(|(var, _)| *var).collect());
+            rows.add(result);
+            outer = self.names_after(&[earlier.as_slice(), &[node]].concat(), &outer, rows.clone());
+            stages.push(Stage { rows: own, window, result, origin: self.origin, nodes: Conjunction::new() });
+            left = &rest[1..];
+        }
+    }
+}
+
+/// Removes the `inputs` that share a variable with `used`, and adds their variables to that.
+fn take_inputs(inputs: &mut Conjunction, used: &mut VarSet, takes_all: bool) -> Conjunction {
+    if takes_all {
+        return std::mem::take(inputs);
+    }
+    let mut taken = Conjunction::new();
+    while let Some(at) = inputs.iter().position(|node| node.vars().meets(used)) {
+        used.join(&inputs[at].vars());
+        taken.push(inputs.remove(at));
+    }
+    taken
+}

@@ -1,0 +1,81 @@
+//! `optional`, `given` and `over`. Validation later decides which variables the first two share with other clauses.
+//!
+//! Their names are not reserved. The arguments of a rule are never clauses, so a rule of that name remains callable.
+
+use annals_edn::{Code, Edn, Error, Node, Span};
+
+use super::clauses::{conjunction, free};
+use super::names::Names;
+use super::{is_symbol, variable};
+use crate::functions::Function;
+use crate::syntax::ast::{Arg, At, Binding, Call, Clause};
+use crate::syntax::constructs::{given, optional};
+use crate::syntax::window::Window;
+
+pub(super) const WINDOW: &str = "over";
+const NAMES: [&str; 3] = ["optional", "given", WINDOW];
+
+/// The guard, if any, and the clauses, if `items` are an `optional` or a `given`.
+pub(super) fn parts(items: &[Edn]) -> Option<(Option<&Edn>, &[Edn])> {
+    let (guard, body) = match items {
+        [head, body @ ..] if is_symbol(head, "optional") => (None, body),
+        [head, guard, body @ ..] if is_symbol(head, "given") && variable(guard).is_some() => {
+            (Some(guard), body)
+        }
+        _ => return None,
+    };
+    let has_variable = |form| contains(form, &|it| variable(it).is_some());
+    (body.iter().all(|form| form.as_seq().is_some()) && body.iter().any(has_variable))
+        .then_some((guard, body))
+}
+
+/// The clause with the result of [`parts`].
+pub(super) fn clause(
+    form: &Edn,
+    (guard, body): (Option<&Edn>, &[Edn]),
+    names: &mut Names,
+) -> Result<Clause, Error> {
+    let (guard, body) = (guard.and_then(variable).map(|name| names.var(name)), conjunction(body, names)?);
+    Ok(Clause::Or(match guard {
+        Some(guard) => given(guard, free(&body), body, At(form.span)),
+        None => optional(Vec::new(), free(&body), body, At(form.span)),
+    }))
+}
+
+/// The clause `form`, given the arguments of `over` and what follows that call.
+pub(super) fn window(
+    form: &Edn,
+    (args, at): (&[Edn], Span),
+    rest: &[Edn],
+    names: &mut Names,
+) -> Result<Clause, Error> {
+    let mut operands = vec![Arg::Const(names.constant(&Edn::vector(args.to_vec()), true))];
+    Window::parse(args, at, &mut |name| {
+        let var = names.var(name);
+        operands.push(Arg::Var(var));
+        var
+    })?;
+    let result = if let [result] = rest { variable(result) } else { None };
+    let result = result.ok_or_else(|| {
+        Error::new(Code::InvalidClause, "a window must bind one variable")
+            .at(form.span)
+            .hint("write [(over …) ?result], and filter by ?result in a later clause")
+    })?;
+    let call = Call { function: Function::WINDOW, args: operands, number: names.call(), at: At(form.span) };
+    Ok(Clause::Function(call, Binding::Scalar(names.var(result))))
+}
+
+/// Whether a query may use one of these constructs. It is much faster than parsing it.
+pub(crate) fn mentions_construct(query: &Edn) -> bool {
+    contains(query, &|form| match &form.node {
+        Node::Symbol(name) => NAMES.contains(&name.as_str()),
+        Node::Str(text) => NAMES.iter().any(|name| text.contains(name)),
+        _ => false,
+    })
+}
+
+fn contains(form: &Edn, is_wanted: &dyn Fn(&Edn) -> bool) -> bool {
+    is_wanted(form)
+        || form.as_seq().unwrap_or_default().iter().any(|item| contains(item, is_wanted))
+        || form.as_map().unwrap_or_default().iter().any(|(_, value)| contains(value, is_wanted))
+}
