@@ -22,10 +22,10 @@ from .scenarios import SCENARIOS, Bench
 METHOD = """\
 Each server has a fixed capacity of {capacity:g} reads per second, so that the CPUs do not limit eight of them. A TCP
 relay in front of it passes results of {size:,} bytes through one FIFO queue at that rate. Handshakes and health checks
-are free. The scenarios with a slow or cut-off server use half of that capacity, and those with added servers a quarter.
-Lone calls and segment fetches go through the relays without a limit. *Pinned* is one client process for each server,
-with an even share of the load. A figure is followed by its failed reads, if any. † marks a throughput that was measured
-while the CPUs were over 85% busy.
+are free. The scenarios with added servers use half of that capacity.
+Throughput is relative to the capacity of one server, or of four healthy ones. Lone calls and segment fetches go through
+the relays without a limit. *Pinned* is one client process for each server, with an even share of the load. A figure is
+followed by its failed reads, if any. † marks a throughput that was measured while the CPUs were over 85% busy.
 """
 
 # The texts by row, library and route.
@@ -65,9 +65,9 @@ def _options() -> argparse.Namespace:
     parser.add_argument(
         "--runner", action="append", default=[], metavar="NAME=COMMAND", help="measure this conformance runner"
     )
-    parser.add_argument("--capacity", type=float, default=40, help="reads per second of one server (default: 40)")
-    parser.add_argument("--warm-up", type=float, default=2, help="seconds before a typical measurement (default: 2)")
-    parser.add_argument("--seconds", type=float, default=2, help="duration of a typical measurement (default: 2)")
+    parser.add_argument("--capacity", type=float, default=20, help="reads per second of one server (default: 20)")
+    parser.add_argument("--warm-up", type=float, default=8, help="seconds before a typical measurement (default: 8)")
+    parser.add_argument("--seconds", type=float, default=4, help="duration of a typical measurement (default: 4)")
     return parser.parse_args()
 
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from functools import cached_property
 
 from driver.application import Application
 from driver.fleet import Fleet
@@ -18,6 +17,8 @@ TASKS_PER_SERVER = 4
 SUBSCRIBERS = 40
 # A server notices after 10 s that it is cut off.
 CUT_OFF_S = 12
+# More routes at once would saturate two CPUs.
+ROUTES_AT_ONCE = 3
 ADDED_TIMEOUT_S = 130
 SHARE_WINDOW_S = 3
 
@@ -43,7 +44,7 @@ class Bench:
 
     def sixteen(self) -> Iterator[Figure]:
         """The same with 16 clients."""
-        return self._scaling("16 clients on 8 servers, over 1 server", clients=16, warm_up_s=2 * self.warm_up_s)
+        return self._scaling("16 clients on 8 servers, over 1 server", clients=16, warm_up_s=1.5 * self.warm_up_s)
 
     def lone(self) -> Iterator[Figure]:
         """Mean latency of one small query at a time, on 8 servers of unlimited capacity."""
@@ -68,40 +69,28 @@ class Bench:
 
     def faults(self) -> Iterator[Figure]:
         """Throughput kept with one of 4 servers ten times slower, and then cut off."""
-        lanes = self._separate_lanes(self.routes, self.reads_per_s / 2)
-        for lane in lanes:
-            lane.connect()
-        return _at_once(self._faults, lanes)
+        for lanes in self._separate_lanes(self.routes, self.reads_per_s):
+            for lane in lanes:
+                lane.connect()
+            yield from _at_once(self._faults, lanes)
 
     def added(self) -> Iterator[Figure]:
         """Seconds until 4 added servers have 80% of their share of reads, and of subscriptions."""
-        lanes = self._separate_lanes([route for route in self.routes if route != PINNED], self.reads_per_s / 4)
-        for lane in lanes:
-            lane.connect(listed=MAX_SERVERS)
-            lane.applications[0].watch(SUBSCRIBERS)
-        return _at_once(self._added, lanes)
+        for lanes in self._separate_lanes([route for route in self.routes if route != PINNED], self.reads_per_s / 2):
+            for lane in lanes:
+                lane.connect(listed=MAX_SERVERS)
+                lane.applications[0].watch(SUBSCRIBERS)
+            yield from _at_once(self._added, lanes)
 
     def _scaling(self, row: str, clients: int, warm_up_s: float) -> Iterator[Figure]:
-        single = self._single_rate
         [fleet] = self.clusters.plain(1, MAX_SERVERS, self.reads_per_s)
         for route in self.routes:
             lane = self._lane(route, fleet)
             lane.connect()
             lane.load(TASKS_PER_SERVER * MAX_SERVERS, clients)
-            time.sleep(warm_up_s)
-            yield row, route, f"{self._rate(lane, single, '{:.1f}')}{lane.stop()}"
+            time.sleep(self.warm_up_s / 2 if route == PINNED else warm_up_s)
+            yield row, route, f"{self._rate(lane, self.reads_per_s, '{:.1f}')}{lane.stop()}"
             fleet.reset(MAX_SERVERS, self.reads_per_s)
-
-    @cached_property
-    def _single_rate(self) -> float:
-        [fleet] = self.clusters.plain(1, MAX_SERVERS, self.reads_per_s)
-        lane = Lane(PINNED, fleet, self._take(1))
-        lane.connect()
-        lane.load(TASKS_PER_SERVER)
-        time.sleep(self.warm_up_s / 2)
-        rate = lane.rate(2 * self.seconds)
-        lane.stop()
-        return rate
 
     def _fetches(self, lane: Lane, routed: bool) -> str:
         def progress(reads: int) -> tuple[float, float]:
@@ -121,11 +110,11 @@ class Bench:
     def _faults(self, lane: Lane) -> Iterator[Figure]:
         fleet, gate = lane.fleet, lane.fleet.gates[0]
         lane.load(TASKS_PER_SERVER * fleet.count)
-        time.sleep(1.5 * self.warm_up_s)
-        healthy, capacity = lane.rate(2 * self.seconds), gate.reads_per_s
+        time.sleep(self.warm_up_s)
+        capacity = gate.reads_per_s
         gate.reads_per_s = capacity / 10
-        time.sleep(2 * self.warm_up_s)
-        kept = self._rate(lane, healthy, "{:.0%}", 2 * self.seconds)
+        time.sleep(self.warm_up_s / 2)
+        kept = self._rate(lane, fleet.count * capacity, "{:.0%}", 2 * self.seconds)
         gate.reads_per_s = capacity
         yield "Kept with one of 4 servers ten times slower", lane.route, f"{kept}{lane.stop()}"
 
@@ -134,7 +123,7 @@ class Bench:
         fleet.link.is_cut = True
         fleet.write()
         time.sleep(CUT_OFF_S)
-        kept = self._rate(lane, healthy, "{:.0%}", 2 * self.seconds)
+        kept = self._rate(lane, fleet.count * capacity, "{:.0%}")
         if lane.route == PINNED:
             # Its reads would wait for their timeout.
             fleet.reset(fleet.count)
@@ -168,21 +157,28 @@ class Bench:
             time.sleep(0.5)
         never = f"over {ADDED_TIMEOUT_S} s"
         yield "Added servers have their reads after", lane.route, reads or f"{never}{lane.stop()}"
+        # This ends the subscribers.
+        application.connect(fleet, [fleet.gates[0].address])
         streams = (streams or never) + (f"; {wrong} with wrong rows" if wrong else "")
         yield "Added servers have their subscriptions after", lane.route, streams
 
-    def _separate_lanes(self, routes: list[str], reads_per_s: float) -> list[Lane]:
-        """Gives each route its own applications, and its own cluster with 4 servers."""
-        fleets = self.clusters.plain(len(routes), 4, reads_per_s)
-        sizes = [4 if route == PINNED else 1 for route in routes]
-        applications = iter(self._take(sum(sizes)))
-        return [
-            Lane(route, fleet, [next(applications) for _ in range(size)])
-            for route, fleet, size in zip(routes, fleets, sizes, strict=True)
-        ]
+    def _separate_lanes(self, routes: list[str], reads_per_s: float) -> Iterator[list[Lane]]:
+        """Yields a few routes at a time. Each has its own applications, and its own cluster with 4 servers."""
+        for first in range(0, len(routes), ROUTES_AT_ONCE):
+            batch = routes[first : first + ROUTES_AT_ONCE]
+            fleets = self.clusters.plain(len(batch), 4, reads_per_s)
+            sizes = [4 if route == PINNED else 1 for route in batch]
+            applications = iter(self._take(sum(sizes)))
+            yield [
+                Lane(route, fleet, [next(applications) for _ in range(size)])
+                for route, fleet, size in zip(batch, fleets, sizes, strict=True)
+            ]
 
     def _rate(self, lane: Lane, reference: float, template: str, seconds: float | None = None) -> str:
-        """Formats the throughput relative to `reference`, and marks it if the CPUs may have limited it."""
+        """Formats the throughput relative to `reference`, and marks it if the CPUs may have limited it.
+
+        The reference is a capacity. A measured one would be too low while a client warms up, and inflate the figure.
+        """
         idle_before, total_before = _cpu_ticks()
         rate = lane.rate(seconds or self.seconds)
         idle, total = _cpu_ticks()
@@ -204,13 +200,13 @@ def _at_once(scenario: Callable[[Lane], Iterator[Figure]], lanes: list[Lane]) ->
 
 
 def _cpu_ticks() -> tuple[int, int]:
-    """Returns the idle and the total time of all CPUs."""
+    """Returns the available and the total time of all CPUs. That of processes with a low priority is available."""
     with open("/proc/stat") as file:
         ticks = [int(word) for word in file.readline().split()[1:9]]
-    return ticks[3] + ticks[4], sum(ticks)
+    return ticks[1] + ticks[3] + ticks[4], sum(ticks)
 
 
-# `added` is last, because it extends a name, and leaves its subscribers running.
+# `added` is last, because it extends a name.
 SCENARIOS = {
     scenario.__name__: scenario
     for scenario in (Bench.one, Bench.sixteen, Bench.lone, Bench.routing, Bench.faults, Bench.added)

@@ -26,6 +26,8 @@ var (
 	noDatoms = flag.Bool("without-datoms", false, "omit the datoms from the reports of Annals")
 	history  = flag.Bool("keep-history", false, "keep the history of all attributes, also those of the queue")
 	profile  = flag.String("cpuprofile", "", "write a CPU profile of this program to the `file`")
+
+	checkCounts = flag.Bool("check", false, "fail if the instructions of a call exceed those in callgrind/recorded.txt by 3%")
 )
 
 var ctx = context.Background()
@@ -84,14 +86,17 @@ func main() {
 		check(pprof.StartCPUProfile(must(os.Create(*profile))))
 		defer pprof.StopCPUProfile()
 	}
-	fmt.Println(header)
 	selected := regexp.MustCompile(*only)
-	if selected.MatchString("floor") {
+	schemas := []schema{ledger, wholesale, market, ycsb, tickets, forum, orders, queue, calls}
+	if os.Getenv("CALLGRIND_DUMPS") != "" {
+		calls.measure = countCalls
+		schemas = []schema{calls}
+	} else if fmt.Println(header); selected.MatchString("floor") {
 		for _, count := range clientCounts() {
 			measureFloor(count)
 		}
 	}
-	for _, s := range []schema{ledger, wholesale, market, ycsb, tickets, forum, orders, queue} {
+	for _, s := range schemas {
 		s.workloads = slices.DeleteFunc(s.workloads, func(w workload) bool { return !selected.MatchString(s.name + "/" + w.name) })
 		if len(s.workloads) > 0 {
 			s.run()

@@ -14,6 +14,8 @@ import (
 // A postgresSession has a connection of its own, on which pgx prepares each statement once.
 type postgresSession struct{ *pgx.Conn }
 
+// openPostgres loads the schema unless it exists. Tables that allow heap-only updates have a fillfactor, which leaves
+// room for them.
 func openPostgres(s schema) system {
 	connect := func() session {
 		return postgresSession{must(pgx.Connect(ctx, os.Getenv("POSTGRES_URL")+"&search_path="+s.name))}

@@ -17,6 +17,7 @@ const (
 	queuedJobs    = 100_000 // the producer keeps this many
 	producerBatch = 10
 	queueWorkers  = 8
+	vacuumJobs    = 5000      // the queue is vacuumed after this many
 	leaseLimit    = time.Hour // no lease expires, so a job that is handled twice is an error
 )
 
@@ -39,6 +40,8 @@ type queueSession interface {
 	// claim returns the payload of the job that is due first.
 	claim(lease string, now time.Time) string
 	finish(lease string)
+	// vacuum removes what finished jobs have left behind, unless the system does that in time.
+	vacuum()
 }
 
 // A queueRun is the producer of one system, and the record of its workers.
@@ -58,7 +61,7 @@ func compareQueues(s schema, contenders []system) {
 		runs[i] = &queueRun{
 			byWorker: map[session]int{}, demand: make(chan struct{}, 10*producerBatch), stopped: make(chan struct{}), enqueued: queuedJobs,
 		}
-		go runs[i].produce(contender.connect())
+		go runs[i].produce(contender.connect(), contender.connect())
 		entries[i] = entry{s.name + "/jobs", workload{run: runs[i].work}, contender}
 	}
 	compare(entries, queueWorkers)
@@ -69,14 +72,25 @@ func compareQueues(s schema, contenders []system) {
 	}
 }
 
-func (q *queueRun) produce(producer session) {
+func (q *queueRun) produce(producer, cleaner session) {
 	defer close(q.stopped)
 	defer producer.close()
+	bloated := make(chan struct{})
+	defer close(bloated)
+	go func() {
+		defer cleaner.close()
+		for range bloated {
+			cleaner.(queueSession).vacuum()
+		}
+	}()
 	var payloads []string
 	for range q.demand {
 		if payloads = append(payloads, strconv.Itoa(q.enqueued+len(payloads))); len(payloads) == producerBatch {
 			producer.(queueSession).enqueue(payloads)
 			q.enqueued, payloads = q.enqueued+producerBatch, nil
+			if q.enqueued%vacuumJobs == 0 {
+				bloated <- struct{}{}
+			}
 		}
 	}
 }
@@ -137,6 +151,8 @@ func (s annalsSession) finish(lease string) {
 	must(s.db.Transact(ctx, []any{annals.Keyword("job/finish"), lease}))
 }
 
+func (annalsSession) vacuum() {}
+
 func (s postgresSession) enqueue(payloads []string) {
 	must(s.Exec(ctx, "insert into job (payload, due) select unnest($1::text[]), now()", payloads))
 }
@@ -153,3 +169,7 @@ func (s postgresSession) finish(lease string) {
 		panic("another worker has claimed the job")
 	}
 }
+
+// A claim scans the index entries of all jobs that have finished since the last vacuum, and autovacuum checks only once
+// a minute. Truncation would lock the table.
+func (s postgresSession) vacuum() { must(s.Exec(ctx, "vacuum (truncate off) job")) }

@@ -1,5 +1,5 @@
-create table member (id bigint primary key, name text unique, posts bigint, karma bigint);
-create table topic (id bigint primary key, board bigint, title text, posts bigint, score bigint, active timestamptz);
+create table member (id bigint primary key, name text unique, posts bigint, karma bigint) with (fillfactor = 90);
+create table topic (id bigint primary key, board bigint, title text, posts bigint, score bigint, active timestamptz) with (fillfactor = 90);
 create table post (topic bigint, number bigint, author bigint, body text, primary key (topic, number));
 create index on topic (board, active);
 create index on post (author);

@@ -1,4 +1,4 @@
-create table account (id bigint primary key, owner text, balance bigint check (balance >= 0));
+create table account (id bigint primary key, owner text, balance bigint check (balance >= 0)) with (fillfactor = 90);
 create table transfer (id uuid primary key, source bigint, target bigint, amount bigint);
 -- For the statement of an account. Annals indexes every reference.
 create index on transfer (source);

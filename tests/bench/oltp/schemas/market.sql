@@ -1,10 +1,10 @@
 create table member (
   id bigint primary key, email text unique, first text, last text, phone text, street text, city text, zip text,
   country text, language text, tier bigint, newsletter boolean, joined timestamptz, orders bigint, spent bigint,
-  seen timestamptz);
+  seen timestamptz) with (fillfactor = 90);
 create table article (
   id bigint primary key, sku text unique, title text, summary text, brand text, category bigint, color text, size text,
-  grams bigint, price bigint, tax bigint, active boolean, added timestamptz, stock bigint, sold bigint);
+  grams bigint, price bigint, tax bigint, active boolean, added timestamptz, stock bigint, sold bigint) with (fillfactor = 90);
 create table purchase (
   id uuid primary key, member bigint, article bigint, quantity bigint, price bigint, total bigint, currency text,
   status text, placed timestamptz, channel text, recipient text, street text, city text, zip text, country text,

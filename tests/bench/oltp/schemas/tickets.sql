@@ -1,5 +1,5 @@
-create table event (id bigint primary key, title text, price bigint, sold bigint);
-create table buyer (id bigint primary key, email text unique, spent bigint);
+create table event (id bigint primary key, title text, price bigint, sold bigint) with (fillfactor = 90);
+create table buyer (id bigint primary key, email text unique, spent bigint) with (fillfactor = 90);
 create table ticket (event bigint, seat bigint, buyer bigint, price bigint, bought timestamptz, primary key (event, seat));
 create index on ticket (buyer);
 

@@ -1,11 +1,12 @@
 create table warehouse (id bigint primary key, revenue bigint);
 create table district (id bigint primary key, warehouse bigint, revenue bigint, next bigint);
-create table customer (id bigint primary key, name text, balance bigint, payments bigint);
+create table customer (id bigint primary key, name text, balance bigint, payments bigint) with (fillfactor = 90);
 create table item (id bigint primary key, name text, price bigint);
-create table stock (id bigint primary key, item bigint, quantity bigint, sold bigint, orders bigint);
+create table stock (id bigint primary key, item bigint, quantity bigint, sold bigint, orders bigint) with (fillfactor = 90);
 create table sale (id bigint primary key, customer bigint, pending bigint, carrier bigint);
-create table line (sale bigint, stock bigint, quantity bigint, amount bigint, delivered timestamptz);
+create table line (sale bigint, stock bigint, quantity bigint, amount bigint, delivered timestamptz) with (fillfactor = 80);
 create table payment (customer bigint, amount bigint);
+create index on district (warehouse, id);
 create index on sale (customer, id);
 create index on sale (pending, id) where pending is not null;
 create index on line (sale);

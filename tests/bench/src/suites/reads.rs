@@ -7,10 +7,10 @@ use annals_edn::{Edn, Node, read_one};
 use annals_query::{Argument, Pattern, Prepared, Pull};
 use anyhow::{Context, Result, ensure};
 
-use super::queries::SCHEMA;
+use super::queries::{SCHEMA, cases_of};
 use crate::cases::{self, Bench, Case};
-use crate::data::graphs;
 use crate::data::people::{Person, people};
+use crate::data::{Origin, graphs};
 use crate::measure::{Timing, measure};
 use crate::places::{Place, Places};
 use crate::report::Report;
@@ -41,7 +41,8 @@ pub fn reads(report: &mut Report, timing: Timing, places: &[Place]) -> Result<()
         points(report, timing, place, db, some)?;
     }
     tree(report, timing, places)?;
-    let cases: Vec<Case> = cases::read(cases::PEOPLE)?.into_iter().take(5).collect();
+    let cases: Vec<Case> =
+        cases_of(cases::PEOPLE, data.origin == Origin::Shared)?.into_iter().take(5).collect();
     let then = store.db.basis();
     // What was mixed has other t, so the past is looked at in one place only.
     let places: Vec<Place> = places.iter().copied().filter(|place| *place == Place::Indexed).collect();
