@@ -8,6 +8,7 @@ use annals_edn::{Code, Error};
 use annals_store::internal::is_self_contained;
 use annals_wire::db::not_found;
 
+use super::adoption::adopt;
 use super::index_job::{MAX_JOBS, build};
 use super::repair::copy_novelty;
 use crate::engine::{Engine, Restored};
@@ -68,6 +69,8 @@ impl<E: Engine> GroupMember<E> {
                 None => tokio::time::sleep(RETRY).await,
             }
         }
+        // Another job may have published the root just now. Its excisions count as pending until it is adopted.
+        adopt(self, std::slice::from_ref(&slot)).await;
         Ok(slot)
     }
 

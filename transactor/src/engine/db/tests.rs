@@ -138,6 +138,28 @@ async fn a_member_names_the_roots_that_it_reads_and_holds_what_they_need() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_checkpoint_completes_an_excision_whose_root_another_job_has_just_published() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&format!("file://{}/store", dir.path().display())).unwrap();
+    let running = group_with(Some(store), Some(dir.path())).await;
+    transact(&running, 1, SCHEMA).await.unwrap();
+    transact(&running, 2, "[{:db/excise :p/n}]").await.unwrap();
+    let (slot, incarnation, base) = (running.database("people", None).unwrap(), DB, None);
+    let started = running.command(&Command::BuildStart(BuildStart { incarnation, base })).await;
+    let Ok(CommandResult::Build(build)) = started else { panic!("{started:?}") };
+    let (lineage, progress) = (slot.tip().lineage, Arc::default());
+    let job = IndexJob { incarnation, build, base: None, number: 1, lineage, progress };
+    let root = running.parts().engine.build(&slot.tip().value, &job).unwrap();
+    let publish = PublishRoot { incarnation, build, base, root, holders: Vec::new() };
+    assert_eq!(running.command(&Command::PublishRoot(publish)).await.unwrap(), CommandResult::Done);
+    assert!(running.parts().replica.may_have_excised(&slot));
+
+    running.checkpoint("people").await.unwrap();
+    assert!(!running.parts().replica.may_have_excised(&slot));
+    stop(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_database_is_garbage_of_a_shared_store_for_processes_that_never_knew_it() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&format!("file://{}/store", dir.path().display())).unwrap();
