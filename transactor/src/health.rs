@@ -164,7 +164,11 @@ impl<E: Engine> HealthMonitor<E> {
         self.board().is_impaired.store(is_impaired, Ordering::Relaxed);
         // An impaired leader is better than none, for example if only its log is complete.
         let silence = [raft.leader_silence(), raft.majority_silence()].into_iter().flatten().min();
-        raft.set_campaigning(!is_impaired || silence.is_none_or(|it| it > self.board().stall_timeout()));
+        let timeout_passed = |it: Duration, times| it > self.board().stall_timeout() * times;
+        // The member that has just failed goes last, because another one that has failed earlier may have recovered.
+        let is_in_turn = silence.is_none_or(|it| timeout_passed(it, 1))
+            && self.failed_to_replicate.is_none_or(|at| timeout_passed(at.elapsed(), 2));
+        raft.set_campaigning(!is_impaired || is_in_turn);
         let possible = handovers.into_iter().flatten().find_map(|it| Some((it.cause, it.successor?)));
         if let Some((cause, successor)) = possible.filter(|_| raft.leadership().borrow().is_some()) {
             tracing::warn!(

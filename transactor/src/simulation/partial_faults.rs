@@ -135,7 +135,8 @@ fn the_group_commits_under_pairs_of_faults_that_leave_it_a_leader_and_a_majority
 fn faults_of_a_leader_and_its_successor_lose_nothing_and_writes_resume_when_either_ends() {
     use PartialFault::{HungDisk, LostEntries};
     let pairs = [(HungDisk, LostEntries), (LostEntries, HungDisk), (LostEntries, LostEntries)];
-    for seed in seeds(0..12) {
+    // With the last seed, the faulty member used to win every election.
+    for seed in seeds(0..12).chain([807_100_148]) {
         run(seed, |world, leader, follower| {
             let (first, second) = pairs[seed as usize % 3];
             let (repairs_leader, waits_for_successor) = (seed / 3 % 2 == 0, seed / 6 % 2 == 0);
