@@ -152,7 +152,9 @@ class Postgres(Database):
         import psycopg
 
         self.folder = os.environ["SCRATCH"]
-        settings = ["fsync=off", "shared_buffers=512MB"]
+        settings = ["fsync=off", "shared_buffers=512MB", "work_mem=64MB", "random_page_cost=1.1", "jit=off"]
+        # A merge join would scan all edges again in each step of a recursion.
+        settings.append("enable_mergejoin=off")
         subprocess.run([LAUNCHER, "start", f"{self.folder}/data", self.folder, *settings], check=True)
         self.connection = psycopg.connect(
             host=self.folder, user="bench", dbname="postgres", autocommit=True, prepare_threshold=0

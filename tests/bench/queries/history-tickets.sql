@@ -6,7 +6,7 @@ create table ticket as
 alter table ticket add primary key (id, since);
 create index on ticket (since);
 create index on ticket (until);
-create index on ticket (assignee);
+create index on ticket (assignee, id);
 
 create table change as
   with field as (
@@ -20,3 +20,4 @@ create table change as
 create index on change (tx);
 create index on change (ticket, tx);
 create index on change (name, value, tx);
+create index on change (tx) include (ticket) where name = 'id' and not added;

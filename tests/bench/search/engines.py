@@ -201,7 +201,8 @@ class Postgres:
 
     def __init__(self, data: Path) -> None:
         self.data, self.run = data, tempfile.TemporaryDirectory()
-        self.control("start", self.run.name, "shared_buffers=2GB", "maintenance_work_mem=1GB", "work_mem=64MB")
+        memory = ("shared_buffers=2GB", "maintenance_work_mem=1GB", "work_mem=64MB")
+        self.control("start", self.run.name, *memory, "random_page_cost=1.1", "jit=off")
         self.db = psycopg.connect(host=self.run.name, user="bench", dbname="postgres", autocommit=True)
         self.db.prepare_threshold = 0
 

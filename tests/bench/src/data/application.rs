@@ -11,8 +11,8 @@ use anyhow::Result;
 
 use crate::random::Random;
 
-/// Part of the directory name of a stored data set. Increment it when the generated rows or writes change.
-pub const VERSION: u32 = 2;
+/// Part of the directory name of a stored data set. Increment it when the rows, writes or SQL indexes change.
+pub const VERSION: u32 = 3;
 /// The period that the data covers, in seconds.
 pub const PERIOD_SECONDS: u64 = 730 * 86_400;
 /// The number of frequently updated rows in a table.

@@ -10,9 +10,10 @@ use crate::postgres::Postgres;
 /// The roles for the columns of the table: the owner, to whom no policy applies, and those with a policy.
 const ROLES: [Option<&str>; 5] = [Some("bench"), None, Some("by_tenant"), Some("by_member"), None];
 
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
     "fsync=off",
     "shared_buffers=512MB",
+    "random_page_cost=1.1",
     "max_parallel_workers_per_gather=0",
     "jit=off",
     "app.tenant=t0",
@@ -41,7 +42,7 @@ impl Postgres {
              alter table list add primary key (id), enable row level security;
              alter table todo add primary key (id), enable row level security;
              alter table member add primary key (list, usr);
-             create index on member (usr); create index on todo (list); create index on todo (tenant);
+             create index on member (usr); create index on todo (list, tenant); create index on todo (tenant);
              grant select on todo, list, member to by_tenant, by_member;
              create policy tenant on list to by_tenant using (tenant = {tenant});
              create policy tenant on todo to by_tenant using (tenant = {tenant});
