@@ -1,6 +1,7 @@
 //! Faults that leave a member running and in contact. The group must keep committing while they persist.
 
 use annals_seeds::seeds;
+use openraft::async_runtime::watch::WatchReceiver;
 
 use super::faults::Faults;
 use super::net::Id;
@@ -8,6 +9,8 @@ use super::world::{self, World, wall_ms};
 
 /// The simulated time in which the group must have recovered. A stall is tolerated for 150 ms.
 const RECOVERY_MS: u64 = 800;
+/// The time for four split votes. Raft resolves one only by chance, so it extends the time to recover.
+const MAX_SPLIT_MS: u64 = 1_800;
 /// The time in which it must then commit.
 const OBSERVED_MS: u64 = 400;
 const DAY_MS: i64 = 86_400_000;
@@ -46,6 +49,24 @@ impl World {
         self.history.book().logs.values().map(|log| log.len()).sum()
     }
 
+    fn has_split_vote(&self) -> bool {
+        let campaign = |id: &Id| {
+            let metrics = self.node(*id)?.raft.raft().server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.state.is_candidate().then_some(metrics.vote.leader_id.term)
+        };
+        let terms = Vec::from_iter(self.places.keys().filter_map(campaign));
+        terms.iter().enumerate().any(|(at, term)| terms[..at].contains(term))
+    }
+
+    fn allow_recovery(&mut self) {
+        let (begun_ms, mut split_ms) = (self.now_ms, 0);
+        while self.now_ms < begun_ms + RECOVERY_MS + split_ms.min(MAX_SPLIT_MS) {
+            self.run_for(1);
+            split_ms += u64::from(self.has_split_vote());
+        }
+    }
+
     fn run_for(&mut self, ms: u64) {
         self.run_until(self.now_ms + ms);
     }
@@ -70,7 +91,7 @@ fn ensure(holds: bool, otherwise: &str) -> Result<(), String> {
 }
 
 fn keeps_committing(world: &mut World) -> Result<(), String> {
-    world.run_for(RECOVERY_MS);
+    world.allow_recovery();
     let before = world.committed();
     world.run_for(OBSERVED_MS);
     ensure(world.committed() > before, &format!("nothing is committed: {}", world.state()))
@@ -118,13 +139,13 @@ fn the_group_commits_under_pairs_of_faults_that_leave_it_a_leader_and_a_majority
             let affects_votes = |fault| matches!(fault, PartialFault::HungDisk | PartialFault::LostEntries);
             let mut follower = follower;
             if affects_votes(first) && affects_votes(*second) {
-                world.run_for(RECOVERY_MS);
+                world.allow_recovery();
                 let (_, successor) = world.leader().ok_or("there is no successor")?;
                 follower = (1..=3).find(|id| ![leader, successor].contains(id)).expect("a third member");
             }
             world.inject(*second, follower);
             // The second member may have taken over from the first, and then has to give way in turn.
-            world.run_for(RECOVERY_MS);
+            world.allow_recovery();
             keeps_committing(world)
         });
     }
@@ -142,7 +163,7 @@ fn faults_of_a_leader_and_its_successor_lose_nothing_and_writes_resume_when_eith
             let (repairs_leader, waits_for_successor) = (seed / 3 % 2 == 0, seed / 6 % 2 == 0);
             world.inject(first, leader);
             let other = if waits_for_successor {
-                world.run_for(RECOVERY_MS);
+                world.allow_recovery();
                 world.leader().map(|(_, id)| id).filter(|id| *id != leader).ok_or("there is no successor")?
             } else {
                 world.run_for(fastrand::Rng::with_seed(seed).u64(..400));
@@ -152,7 +173,7 @@ fn faults_of_a_leader_and_its_successor_lose_nothing_and_writes_resume_when_eith
             world.run_for(2 * RECOVERY_MS);
             world.repair_disk_and_link(if repairs_leader { leader } else { other });
             // The member that is still faulty may be elected first.
-            world.run_for(RECOVERY_MS);
+            world.allow_recovery();
             keeps_committing(world)
         });
     }
@@ -164,7 +185,7 @@ fn faults_that_all_members_share_cause_no_election() {
         run(seed, |world, _, _| {
             let before = world.leader();
             (1..=3).for_each(|id| world.inject(fault, id));
-            world.run_for(RECOVERY_MS);
+            world.allow_recovery();
             ensure(world.leader() == before, "there was an election")
         });
     }
