@@ -3,6 +3,7 @@
 //! Prepared queries hold no facts, so all callers share them. The cache is bounded in bytes. An entry gains queries and
 //! plans while it is used, so it is weighed again after each use.
 
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -35,7 +36,9 @@ pub(crate) type ParsedPattern = Arc<(Pattern, Edn)>;
 
 /// A bounded cache of prepared queries.
 pub struct Plans {
-    by_text: Cache<Arc<str>, Arc<Entry>>,
+    /// The key is a hash of the text, because the cache keeps the keys of hundreds of evicted entries.
+    by_text: Cache<u64, Arc<Entry>>,
+    hasher: RandomState,
     patterns: Cache<String, ParsedPattern>,
     /// The compiled predicates of policies.
     pub(crate) policies: Policies,
@@ -44,6 +47,7 @@ pub struct Plans {
 }
 
 struct Entry {
+    key: u64,
     text: Arc<str>,
     cell: Arc<PreparedCell>,
     /// The size of `cell` when it was last weighed.
@@ -70,15 +74,21 @@ impl Plans {
     }
 
     fn with_capacity(bytes: u64) -> Plans {
-        let weigh = |text: &Arc<str>, entry: &Arc<Entry>| {
-            u32::try_from(ENTRY_BYTES + text.len() + entry.bytes.load(Relaxed)).unwrap_or(u32::MAX)
+        let weigh = |_: &u64, entry: &Arc<Entry>| {
+            u32::try_from(ENTRY_BYTES + entry.text.len() + entry.bytes.load(Relaxed)).unwrap_or(u32::MAX)
         };
         let builder = Cache::builder().max_capacity(bytes).weigher(weigh);
         let by_text = builder.eviction_policy(EvictionPolicy::lru()).build();
         let weigh = |text: &String, _: &_| (ENTRY_BYTES + text.len() * PATTERN_BYTES_PER_BYTE) as u32;
         let builder = Cache::builder().max_capacity(bytes / PATTERN_SHARE).weigher(weigh);
         let patterns = builder.eviction_policy(EvictionPolicy::lru()).build();
-        Plans { by_text, patterns, policies: Policies::default(), resources: None }
+        Plans {
+            by_text,
+            hasher: RandomState::new(),
+            patterns,
+            policies: Policies::default(),
+            resources: None,
+        }
     }
 
     /// The prepared queries for `text`, one for each shape of arguments. What is added to them counts towards the
@@ -109,11 +119,10 @@ impl Plans {
     }
 
     fn entry(&self, text: &str) -> Arc<Entry> {
-        self.by_text.get(text).unwrap_or_else(|| {
-            let text = Arc::<str>::from(text);
-            let new = || Arc::new(Entry { text: text.clone(), cell: Arc::default(), bytes: 0.into() });
-            self.by_text.get_with(text.clone(), new)
-        })
+        let key = self.hasher.hash_one(text);
+        let new = || Arc::new(Entry { key, text: text.into(), cell: Arc::default(), bytes: 0.into() });
+        let entry = self.by_text.get(&key).unwrap_or_else(|| self.by_text.get_with(key, new));
+        if *entry.text == *text { entry } else { new() }
     }
 
     /// The cache asks for the weight of an entry only when it is inserted.
@@ -124,7 +133,7 @@ impl Plans {
             return;
         }
         entry.bytes.store(bytes, Relaxed);
-        self.by_text.insert(entry.text.clone(), entry.clone());
+        self.by_text.insert(entry.key, entry.clone());
         if bytes >= LARGE_BYTES {
             self.by_text.run_pending_tasks();
         }
@@ -194,5 +203,24 @@ mod tests {
         }
         assert!(is_cached(&large(29)) && !is_cached(&large(0)));
         assert!((1 << 19..=1 << 20).contains(&plans.by_text.weighted_size()));
+    }
+
+    #[test]
+    fn the_texts_of_evicted_queries_are_freed() {
+        let plans = Arc::new(Plans::with_capacity(1 << 20));
+        let use_once = |number: usize| {
+            let text = format!("[:find ?x :in ?y :where [(ground \"{number}{}\") ?x]]", "x".repeat(100_000));
+            let cached = plans.cached(&text);
+            prepare(&text, &cached, None, &mut [Argument::Form(annals_edn::Edn::long(1))]).unwrap();
+            Arc::downgrade(&cached.entry.text)
+        };
+        let texts = Vec::from_iter((0..400).map(use_once));
+        let alive = |_| {
+            // The cache defers dropping values while another thread is in any cache.
+            plans.by_text.run_pending_tasks();
+            std::thread::yield_now();
+            texts.iter().filter(|text| text.strong_count() > 0).count()
+        };
+        assert!((0..10_000).map(alive).any(|count| count < 40));
     }
 }
