@@ -112,6 +112,11 @@ step_runbooks() { tests/recovery/run; }
 step_recovery() { tests/recovery/run faults; }
 step_healthy() { step_faults healthy; }
 step_soak() { tests/faults/soak/run --seed "$ANNALS_SEED"; }
+step_leaks() { # step_build puts the usual binary back
+    compile build --workspace --bin annals --example notes --features annals/system-allocator &&
+        cp "$ANNALS_BUILD/annals" "$ANNALS_BUILD/annals-malloc" && step_build &&
+        ANNALS=$ANNALS_BUILD/annals-malloc tests/faults/soak/run --leaks --seed "$ANNALS_SEED"
+}
 step_slow-tests() { nextest --test={engine,checks,cluster} "${slow[@]}" "${sampled[@]}"; }
 step_http-full() { tests/http/run full; }
 step_console-full() { client/console/check full; }

@@ -23,6 +23,7 @@ use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcomma
 
 use args::Arguments;
 
+#[cfg(not(feature = "system-allocator"))]
 #[global_allocator]
 static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
 

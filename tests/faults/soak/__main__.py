@@ -16,6 +16,7 @@ from soak import backup, faults, limits, report
 from soak.bank import Bank
 from soak.cluster import Cluster
 from soak.drafts import Drafts
+from soak.leaks import MeteredCluster, find_leaks
 from soak.ledger import Ledger
 from soak.monitor import Monitor
 from soak.state import Run
@@ -55,6 +56,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/faults/soak/run")
     parser.add_argument("--minutes", type=float, default=60, help="the duration of the load (default: 60)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="selects the requests and faults")
+    parser.add_argument("--leaks", action="store_true", help="compares the live heap instead, without faults")
     options = parser.parse_args()
     if options.minutes < 2:
         parser.error("--minutes must be at least 2, for garbage to become old enough")
@@ -63,9 +65,12 @@ def main() -> int:
     print(f"{time.strftime('%F %T')}: {options.minutes:g} minutes with seed {options.seed} in {directory}")
     run = Run(options.minutes * 60, options.seed, directory / "events.log")
     try:
-        with Cluster(directory / "cluster") as cluster:
+        with (MeteredCluster if options.leaks else Cluster)(directory / "cluster") as cluster:
             cluster.start()
-            soak(run, cluster)
+            if isinstance(cluster, MeteredCluster):
+                find_leaks(run, cluster)
+            else:
+                soak(run, cluster)
     except (Exception, KeyboardInterrupt):
         run.check("the test runs to its end", False, traceback.format_exc())
     is_passed = not run.failures

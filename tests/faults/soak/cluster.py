@@ -24,6 +24,8 @@ _HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 class Cluster(Servers):
+    memory_limit, cache_bytes = MEMORY_LIMIT, CACHE_BYTES
+
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
         self.backup = directory / BACKUP
@@ -48,8 +50,8 @@ class Cluster(Servers):
             'cluster_id = "test"',
             f'listen = "{self.addresses[name]}"',
             f'health_listen = "{self._health[name]}"',
-            f"memory.limit = {MEMORY_LIMIT}",
-            f"cache.memory = {CACHE_BYTES}",
+            f"memory.limit = {self.memory_limit}",
+            f"cache.memory = {self.cache_bytes}",
         ]
         if name in NODES:
             members = ", ".join(f'{{ id = {each[-1]}, addr = "{self.addresses[each]}" }}' for each in NODES)
