@@ -25,6 +25,8 @@ COMMIT_FAULTS = ["conflict", "refused", "answer lost", "error after effect", "ki
 OTHER_FAULTS = {"refused": 0.02, "answer lost": 0.01, "body cut": 0.01}
 FREEZE_SECONDS = 1.5
 KILLED = -9
+# The outcome of a retry if the previous process was killed between committing a fence and reporting the rejection.
+FENCED = "error TX_ID_REUSED: an earlier attempt with this transaction id was rejected"
 LOWEST_PRIORITY = 19
 
 
@@ -94,7 +96,7 @@ class Workload:
             write.end, write.report = time.monotonic(), WARNINGS.sub("", output)
             self.register = write.name if write.expected else self.register
             self.outcomes.append("acknowledged")
-        elif "error CAS_FAILED" in output:
+        elif "error CAS_FAILED" in output or (write.expected and FENCED in output):
             write.end, write.is_rejected = time.monotonic(), True
             self.outcomes.append("rejected")
         else:
@@ -196,6 +198,20 @@ def test_concurrent_writers_and_readers_are_linearizable(is_full: bool) -> None:
         committed = check_store(store, load.history)
     assert not [request for request in chaos.log if request.is_write and request.client.startswith("reader")]
     print(f"{committed} transactions in the log; {dict(Counter(load.outcomes))}; {dict(chaos.seen)}")
+
+
+def test_a_retry_after_a_fence_is_a_rejection() -> None:
+    chaos, write = Chaos(SEED, commits_per_round=0), Write("late", expected="another")
+    with bucket(chaos) as store:
+        store.run("admin", "db", "create", "db")
+        store.run("admin", "transact", "db", text=SCHEMA)
+        command = ("transact", "db", "--id", str(uuid.uuid4()))
+        assert "error CAS_FAILED" in store.attempt("admin", *command, "--resent", text=write.text())[1]
+        code, output = store.attempt("admin", *command, text=write.text())
+        assert FENCED in output
+        assert Workload(store, chaos, SEED).conclude(write, code, output)
+        assert write.is_rejected
+        assert check_store(store, History([write])) == 0
 
 
 def check_store(store: Bucket, history: History) -> int:
