@@ -48,7 +48,7 @@ const ALIASES: [(&str, &str); 14] = [
 
 /// The number of bytes that are examined for zeros.
 const SAMPLE: usize = 1024;
-/// The size of the parts in which a text is converted or examined.
+/// The size of the chunks in which the input is converted or examined.
 const PART_BYTES: usize = 64 << 10;
 
 // The bytes of windows-1252 that occur in units such as `°C`, `m²`, `cm³` and `µg`.

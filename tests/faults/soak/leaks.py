@@ -43,8 +43,8 @@ def find_leaks(run: Run, cluster: MeteredCluster) -> None:
     servers, windows = NODES + PEERS, []
     with annalsdb.connect(cluster.profile) as admin:
         churn, drafts = Churn(run, cluster, admin), Drafts(run, admin, Ledger(run))
-        # The catalog has filled the caches by now.
-        is_metered = any(cluster.take_heap(name) > MIB for name in servers)
+        # This also discards the samples of every server from before the load.
+        is_metered = max(map(cluster.take_heap, servers)) > MIB
         assert is_metered, "the servers do not use malloc; build them with the feature system-allocator"
         print("The median of the live heap in each window, in MiB:")
         print(*(f"{heading:>8}" for heading in ["min", *servers]))

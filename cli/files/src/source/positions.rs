@@ -1,4 +1,4 @@
-//! The positions of the records in a text. For short records they are as large as the text, so they are spooled too.
+//! The positions of the records in a file. For short records they are as large as the file, so they are spooled too.
 
 use std::ops::Range;
 

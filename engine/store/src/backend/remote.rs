@@ -271,7 +271,7 @@ impl Retry {
         }
     }
 
-    /// Runs one attempt. Its progress extends only this attempt, so attempts that keep breaking off do not go on forever.
+    /// Runs one attempt. Its progress extends only this attempt, so repeated failures still reach the deadline.
     async fn until_deadline<T>(&self, attempt: impl Future<Output = T>) -> Option<T> {
         let (mut attempt, mut left) = (pin!(attempt), self.remaining());
         loop {

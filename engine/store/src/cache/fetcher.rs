@@ -56,7 +56,7 @@ impl Drop for Background {
 
 /// A decoded segment, its source, and its stored size.
 pub(super) type Fetched = (Arc<Segment>, Origin, usize);
-/// Reads one segment from wherever it is, and is told whether that is part of a long read. Blocks.
+/// Reads one segment from any source. Its flag is whether that is part of a long read. Blocks.
 pub(super) type Source = dyn Fn(&Hash, bool) -> Result<Fetched> + Send + Sync;
 
 /// The requests of one port, and the threads that run them.

@@ -9,7 +9,7 @@ use super::*;
 
 const LONG: Duration = Duration::from_secs(60);
 
-/// A fetcher whose source reports each request, and responds when it is told to.
+/// A fetcher whose source reports each request, and responds when the test releases it.
 struct Gated {
     fetcher: Arc<Fetcher>,
     begun: Receiver<u8>,
