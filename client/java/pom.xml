@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>annalsdb</groupId>
   <artifactId>annals-client</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <name>Annals client</name>
   <description>The Java client of Annals, an immutable, time-aware Datalog database.</description>
   <licenses>
