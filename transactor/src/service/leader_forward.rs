@@ -19,8 +19,10 @@ use crate::intake::Phase;
 use crate::membership::NEW_MEMBER;
 use crate::raft::{NodeId, Purpose};
 
-/// The delay between attempts while there is no leader.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The delay between attempts while there is no leader is the time waited so far divided by this, within the limits.
+const PAUSE_DIVISOR: u32 = 50;
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The time for a former leader to respond to the requests that it has accepted.
 const HANDOVER_GRACE: Duration = Duration::from_secs(1);
 /// Marks a request that a member has forwarded, so that it is not forwarded again.
@@ -114,7 +116,7 @@ where
         group.parts().raft.check_quarantine()?;
         return Err(outside());
     }
-    let mut maybe_applied = false;
+    let (started, mut maybe_applied) = (Instant::now(), false);
     let error = loop {
         if let Err(fault) = group.sound() {
             break fault;
@@ -133,11 +135,12 @@ where
             (Phase::Opening, _) if group.committed().epoch() == 0 => Err(no_leader()),
             (Phase::Opening | Phase::Serving(_), _) => local(maybe_applied).await,
         };
+        let pause = || (started.elapsed() / PAUSE_DIVISOR).clamp(MIN_PAUSE, MAX_PAUSE);
         match attempt {
-            Err(error) if is_retryable(&error) && may_forward && Instant::now() + PAUSE < deadline => {
+            Err(error) if is_retryable(&error) && may_forward && Instant::now() + pause() < deadline => {
                 tracing::debug!(%error, "retrying the request");
                 maybe_applied |= error.code() == Code::UnknownOutcome;
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(pause()).await;
             }
             Err(error) => break error,
             Ok(response) => return Ok(response),

@@ -16,29 +16,30 @@ use comfy_table::presets::NOTHING;
 use super::status::{as_json, role};
 use crate::args::{ClusterCommand, StatusFormat};
 use crate::commands::Outcome;
-use crate::output::line;
 use crate::output::progress::Progress;
+use crate::output::{line, note};
 
 /// The delay between attempts while another membership change is in progress.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+/// How often a change that is still waiting checks whether the cluster has a majority.
+const MAJORITY_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// `connect` is lazy, because a stopped member is relocated without a profile.
 pub async fn run(connect: impl FnOnce() -> Result<Client, Error>, command: ClusterCommand) -> Outcome {
     match command {
         ClusterCommand::Status { format } => status(&connect()?, format).await?,
         ClusterCommand::Add { node, address } => {
-            with_spinner(format!("adding node {node} at {address}"), connect()?.add_member(node, &address))
-                .await?;
+            let client = connect()?;
+            let added = client.add_member(node, &address);
+            with_progress(&client, format!("adding node {node} at {address}"), added).await?;
             line(format_args!(
                 "added node {node} as a learner; to make it a voter, run: annals cluster promote {node}"
             ))?;
         }
         ClusterCommand::Promote { node, wait } => {
-            with_spinner(
-                format!("node {node} is catching up"),
-                connect()?.promote_member(node, wait.timeout),
-            )
-            .await?;
+            let client = connect()?;
+            let promoted = client.promote_member(node, wait.timeout);
+            with_progress(&client, format!("node {node} is catching up"), promoted).await?;
             line(format_args!("node {node} is now a voter"))?;
         }
         ClusterCommand::Remove { node } => {
@@ -49,7 +50,7 @@ pub async fn run(connect: impl FnOnce() -> Result<Client, Error>, command: Clust
         ClusterCommand::Replace { node, address, wait } => {
             let client = connect()?;
             let replaced = client.replace_member(node, address.as_deref(), wait.timeout);
-            with_spinner(format!("replacing node {node}"), replaced).await?;
+            with_progress(&client, format!("replacing node {node}"), replaced).await?;
             line(format_args!("replaced node {node}; it has caught up"))?;
         }
         ClusterCommand::Finalize => {
@@ -70,10 +71,36 @@ pub async fn run(connect: impl FnOnce() -> Result<Client, Error>, command: Clust
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows `what` and the elapsed time on a terminal until `call` ends.
-async fn with_spinner<T>(what: String, call: impl Future<Output = T>) -> T {
+/// Shows `what` and the elapsed time on a terminal until `call` ends. A member holds a call while there is no leader,
+/// so this also reports a missing majority.
+async fn with_progress<T>(client: &Client, what: String, call: impl Future<Output = T>) -> T {
     let _progress = Progress::start(None, "{spinner} {msg} ({elapsed})", what);
-    call.await
+    let watch = async {
+        loop {
+            tokio::time::sleep(MAJORITY_CHECK_INTERVAL).await;
+            let status = client.status_with(v1::StatusDetail::NoDatabases).await;
+            if let Some(problem) = status.ok().as_ref().and_then(missing_majority) {
+                note(format_args!("waiting: {problem}"));
+                return std::future::pending().await;
+            }
+        }
+    };
+    tokio::select! {
+        outcome = call => outcome,
+        never = watch => never,
+    }
+}
+
+/// Explains why the cluster cannot have a leader, if at most half of its voters respond with their data.
+fn missing_majority(status: &v1::StatusResponse) -> Option<String> {
+    let voters = || status.members.iter().filter(|member| member.voter);
+    let (available, all) = (voters().filter(|member| member.reachable).count(), voters().count());
+    (all > 0 && available <= all / 2).then(|| {
+        format!(
+            "the cluster has no majority, with {available} of {all} voters available; start the others with their \
+             data, or if it is lost, see 'Lost quorum' in docs/runbooks.md"
+        )
+    })
 }
 
 /// Removes the highest id first, so that an interruption leaves no gaps in the ids.
@@ -120,7 +147,10 @@ fn as_text(status: &v1::StatusResponse) -> String {
     let version = status.cluster_version.max(1);
     let (cluster, term, upgrade) = (&status.cluster_id, status.term, upgrade(status));
     let conditions = super::status::conditions(status);
-    format!("cluster {cluster}  term {term}{changing}  version {version}\n{table}{conditions}{upgrade}")
+    let majority = missing_majority(status).map(|problem| format!("\n{problem}")).unwrap_or_default();
+    format!(
+        "cluster {cluster}  term {term}{changing}  version {version}\n{table}{conditions}{majority}{upgrade}"
+    )
 }
 
 /// What remains to be done until the cluster has the latest version that any of its processes supports.

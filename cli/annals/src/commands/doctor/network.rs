@@ -80,6 +80,9 @@ async fn check_conditions(examined: &ExaminedProcess, identity: &TlsIdentity, fi
                     "store_conflict" => {
                         Finding::warning("health", message, "see AnnalsStoreConflict in docs/runbooks.md")
                     }
+                    "group" | "service" => {
+                        Finding::warning("health", message, "see AnnalsNotReady in docs/runbooks.md")
+                    }
                     _ => Finding::warning("health", message, "see AnnalsDegraded in docs/runbooks.md"),
                 });
             }

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use annals_suite::harness::{Cli, Folder, errors, files, ok, one_line, printed, wait_until};
 
+use super::members;
 use crate::compatibility::{copy, frozen_with};
 
 const SCHEMA: &str = "[{:db/ident :item/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one \
@@ -274,4 +275,19 @@ async fn old_novelty_is_indexed_after_a_restart_and_recent_novelty_is_not() {
         Vec::from_iter(all.iter().map(|it| (it.name.as_str(), it.root_t))),
         [("old", 2), ("recent", 0)]
     );
+}
+
+#[test]
+fn replacing_a_member_without_a_majority_names_the_runbook() {
+    let folder = members::stopped_cluster();
+    for lost in ["node-1", "node-2"] {
+        fs::remove_dir_all(folder.path().join(lost)).expect("the volume is deleted");
+    }
+    let _members = [1, 2, 3].map(|number| members::launch(&folder, number));
+    members::await_output(&folder, "cluster status", "no majority, with 1 of 3 voters available");
+    let doctor = format!("doctor --config {}", folder.file("node-3.toml"));
+    let diagnosis = members::await_output(&folder, &doctor, "(group)");
+    assert!(diagnosis.contains("see AnnalsNotReady"), "{diagnosis}");
+    let replacing = folder.launch(&["cluster", "replace", "1"]);
+    replacing.errors.until("see 'Lost quorum'").expect("it says why it waits");
 }
