@@ -114,9 +114,9 @@ def test_traces_reach_the_collector(tmp_path: Path, protocol: str, has_tls: bool
         # A backup begins with an index job.
         client.annals("backup", "shop", folder / "backup")
 
-        # After a restart the caches are empty.
+        # After a restart without a warm-up, the caches are empty.
         cluster.stop()
-        cluster.start_dev("--nodes=3", "--peers=3", "--set=tracing.sample_ratio=1")
+        cluster.start_dev("--nodes=3", "--peers=3", "--set=tracing.sample_ratio=1", "--set=loading.warm_up_seconds=0")
         client.annals("log-level", "error")
         client.annals("query", "shop", QUERY, TRACEPARENT=traceparent(2))
         expect(folder, 2, ["wait for basis", "plan", "execute", "segment fetch", "stream"])
