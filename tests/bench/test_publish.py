@@ -68,6 +68,14 @@ def test_a_missing_baseline_is_an_error(cells):
         cells(tsv(("a", "annals", 1), ("a", "x", 2)))
 
 
+@pytest.mark.parametrize("cell", ["3.1†", "8.0; 2 UNAVAILABLE"])
+def test_read_scaling_with_busy_cpus_or_failed_reads_is_not_published(cell):
+    table = "# scaling 1 ./balancing\n| | Library | layer-4 |\n|---|---|--:|\n| eight | go | {} |\n"
+    assert Figures(table.format("7.9")).runs("eight") == [7.9]
+    with pytest.raises(ValueError, match="could not convert"):
+        Figures(table.format(cell))
+
+
 def test_a_build_with_missing_suites_is_not_published(tmp_path):
     with pytest.raises(MissingError, match=r"no results for .*tpcc"):
         write({}, tmp_path)

@@ -1,4 +1,4 @@
-"""Parses the options, and runs one of the two benchmarks."""
+"""Parses the options, and runs one of the benchmarks."""
 
 import argparse
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from launcher import ANNALS
 
-from . import counts
+from . import counts, latency
 from .endurance import Endurance
 from .shop import Shop
 
@@ -21,6 +21,8 @@ def main() -> int:
     counting = commands.add_parser("counts", help="Round trips, bytes and write rates with tiny caches.")
     counting.add_argument("--datoms", type=int, default=5_000_000)
     counting.add_argument("--baseline", type=os.path.abspath, metavar="BINARY", help="also measure this build")
+    timing = commands.add_parser("latency", help="The time of reads with tiny caches, and with warm ones.")
+    timing.add_argument("--datoms", type=int, default=5_000_000)
     enduring = commands.add_parser("endurance", help="Steady updates and reads on servers of 2 GiB.")
     enduring.add_argument("--datoms", type=int, default=300_000_000)
     enduring.add_argument("--minutes", type=float, default=30)
@@ -37,6 +39,9 @@ def main() -> int:
             counts.report(results, measure("baseline", options.baseline) if options.baseline else None)
             return 0
         with Shop(Path(directory, "annals"), ANNALS, options.datoms) as shop:
+            if options.command == "latency":
+                latency.report(shop)
+                return 0
             return 0 if Endurance(shop, options.minutes).run() else 1
 
 

@@ -45,7 +45,7 @@ class Results:
     figures: dict[str, float] = field(default_factory=dict)
 
 
-def _reads(shop: Shop, db: Database, rng: random.Random) -> dict[str, tuple[int, Callable[[], object]]]:
+def reads(shop: Shop, db: Database, rng: random.Random) -> dict[str, tuple[int, Callable[[], object]]]:
     def keys(count: int) -> list[tuple[str, str]]:
         return [("order/code", code) for code in shop.some_orders(rng, count)]
 
@@ -86,21 +86,27 @@ def _others(shop: Shop, db: Database, rng: random.Random) -> dict[str, tuple[int
     }
 
 
-def measure(shop: Shop, is_baseline: bool) -> Results:
-    results, rng = Results(), random.Random(2)
+def load_with_small_cache(shop: Shop) -> tuple[int, str]:
+    """Returns the stored bytes, and the setting with which the servers cache 1% of them."""
     bucket.set_delay(0)
     before = bucket.take_counts().stored_bytes
     shop.start(1, 1, AMPLE_CACHE)
     shop.load()
     stored = bucket.take_counts().stored_bytes - before
-    results.figures["Stored, MB"] = stored / 1e6
     small_cache = f"cache.memory = {stored // 100}"
     shop.reconfigure(AMPLE_CACHE, small_cache)
+    return stored, small_cache
+
+
+def measure(shop: Shop, is_baseline: bool) -> Results:
+    results, rng = Results(), random.Random(2)
+    stored, small_cache = load_with_small_cache(shop)
+    results.figures["Stored, MB"] = stored / 1e6
     with shop.connect() as client:
         db = client.database(DATABASE)
         db.pull("[*]", ("order/code", shop.some_orders(rng, 1)[0]))
         bucket.set_delay(COUNTING_DELAY_MS)
-        for name, (steps, work) in (_reads(shop, db, rng) | _others(shop, db, rng)).items():
+        for name, (steps, work) in (reads(shop, db, rng) | _others(shop, db, rng)).items():
             bucket.await_quiet()
             try:
                 work()

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from statistics import median
 
-ANNALS, POSTGRES = "annals", "postgres"
+ANNALS, POSTGRES, ONE_SERVER, WARM = "annals", "postgres", "one server", "warm"
 Sample = tuple[str, str, float]  # row, system, value
 
 
@@ -83,6 +83,21 @@ def _read_import(lines: list[str]) -> Iterator[Sample]:
             yield row, POSTGRES, float(baseline)
 
 
+def _read_balancing(lines: list[str]) -> Iterator[Sample]:
+    """A figure is a multiple of the capacity of one server. One with failed reads or saturated CPUs is not a number."""
+    for cells in _table_rows(lines):
+        row, _, multiple = cells.values()
+        yield row, ANNALS, float(multiple)
+        yield row, ONE_SERVER, 1.0
+
+
+def _read_latency(lines: list[str]) -> Iterator[Sample]:
+    for cells in _table_rows(lines):
+        row, cold, warm = cells.values()
+        yield row, ANNALS, float(cold)
+        yield row, WARM, float(warm)
+
+
 def _read_clients(lines: list[str]) -> Iterator[Sample]:
     language = ""
     for line in lines:
@@ -100,4 +115,6 @@ _READERS = {
     "search/run": _read_search,
     "import/run": _read_import,
     "clients/run": _read_clients,
+    "./balancing": _read_balancing,
+    "large/run": _read_latency,
 }

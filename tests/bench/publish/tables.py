@@ -1,7 +1,7 @@
 """The published tables, in the order of their pages."""
 
 from publish.cells import by_row, by_system, joined, judged, multiples, paired, summary
-from publish.figures import POSTGRES
+from publish.figures import ONE_SERVER, POSTGRES, WARM
 from publish.pages import Row, Table
 
 
@@ -40,6 +40,15 @@ ONE_NODE = [
 REPLICATED = [
     *oltp("Transfers", "replicated", "ledger/transfers", 16),
 ]
+SERIALIZABLE = {"read and insert": "Read, then insert", "hot entity": "Increment one counter"}
+SCALING = "1 client on 8 servers, over 1 server"
+COLD_READS = {
+    row: row
+    for row in (
+        *("Pull one entity by key", "Pull 100 entities by key", "First page in key order"),
+        *("Sum of one attribute", "Filter and join", "History of 50 entities"),
+    )
+}
 CLIENTS = {
     "python, scan": "Scan|Python",
     "go, scan": "|Go",
@@ -114,6 +123,9 @@ COMMITS = {"one at a time": "One thread", "16 threads": "16 threads"}
 BENCHMARKS = [
     Table(f"Operations/s, one node|{OLTP_COLUMNS}", ONE_NODE),
     Table(f"Operations/s, replicated|{OLTP_COLUMNS}", REPLICATED),
+    Table("Serializable commits/s|Annals|PostgreSQL", comparison("serializable", [POSTGRES], SERIALIZABLE, "1 node: ")),
+    Table("Read scaling|Multiple of one server", comparison("scaling", [], {SCALING: "Eight peer servers"})),
+    Table("Reads from a bucket, ms|Cold|Warm", comparison("bucket", [WARM], COLD_READS)),
     Table("Rows or queries per second|Language|Annals|PostgreSQL", comparison("clients", [POSTGRES], CLIENTS)),
     Table("Protocol|Median latency, µs", comparison("http", [], PROTOCOLS, "point-p50-")),
     Table("Replicated writes|Annals|etcd", comparison("etcd", ["etcd"], PUTS)),
@@ -155,10 +167,25 @@ README = Table(
     [
         Row("TPC-C-like mix, 16 clients, per second|PostgreSQL", "tpcc", judged("wholesale/mixed, 16", POSTGRES)),
         Row("Transfers, 16 clients, per second|PostgreSQL", "ledger", judged("ledger/transfers, 16", POSTGRES)),
-        Row("The same with three copies|PostgreSQL", "replicated", judged("ledger/transfers, 16", POSTGRES)),
+        Row("Job queue, 8 clients, per second|PostgreSQL", "mixes", judged("queue/jobs, 8", POSTGRES)),
+        Row(
+            "Serializable transactions, 16 clients, per second|PostgreSQL",
+            "serializable",
+            judged("1 node: read and insert", POSTGRES),
+        ),
         Row("Point reads, 1 client, per second|PostgreSQL", "ledger", judged("ledger/point-reads, 1", POSTGRES)),
         Row("The same with 16 clients|PostgreSQL", "ledger", judged("ledger/point-reads, 16", POSTGRES)),
-        Row("YCSB B (95% reads), 16 clients, per second|PostgreSQL", "mixes", judged("ycsb/b, 16", POSTGRES)),
+        Row("Read throughput of 8 throttled servers|One such server", "scaling", judged(SCALING, ONE_SERVER)),
+        Row(
+            "100 entities from a cold bucket, ms|A warm cache",
+            "bucket",
+            judged("Pull 100 entities by key", WARM, is_time=True),
+        ),
+        Row(
+            "Audit: the deletions of one week, in process, µs|PostgreSQL",
+            "history",
+            judged("deleted in one week", POSTGRES, is_time=True),
+        ),
         Row("Replicated writes, 64 in flight, per second|etcd", "etcd", judged("64 in flight", "etcd")),
         Row("A write reaches a subscriber, ms|Zero", "live", judged("policy-client-p50", "zero", is_time=True)),
     ],
