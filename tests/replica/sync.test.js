@@ -22,9 +22,9 @@ let seed = Number(process.env.ANNALS_SEED) || 40;
 const random = (n) => (seed = (seed * 48271) % 2147483647) % n;
 
 /** Creates, changes or deletes one of the author's notes. A new note can refer to one that is not committed yet. */
-function nextEdit(author) {
+function nextEdit(author, isEligible) {
   const serial = `${author} ${made[author].length}`;
-  const own = [...expected.keys()].filter((label) => label.startsWith(author));
+  const own = [...expected.keys()].filter((label) => label.startsWith(author) && isEligible(label));
   const [label, roll] = [own[random(own.length || 1)], own.length ? random(10) : 0];
   if (roll < 5) return { serial, action: "create", label: serial, text: "new", parent: label };
   return roll < 9 ? { serial, action: "write", label, text: serial } : { serial, action: "delete", label };
@@ -38,8 +38,8 @@ function record(author, edit) {
   return edit;
 }
 
-async function edit(author, page, count) {
-  const edits = Array.from({ length: count }, () => record(author, nextEdit(author)));
+async function edit(author, page, count, isEligible = () => true) {
+  const edits = Array.from({ length: count }, () => record(author, nextEdit(author, isEligible)));
   assert.deepEqual(await page.evaluate((edits) => window.edit(edits), edits), []);
 }
 
@@ -133,7 +133,9 @@ test("they are committed once each, and both browsers equal the server", async (
 test("when the owner closes, the other tab continues without repeating what was committed", async () => {
   const [owner, other] = (await tabs[0].evaluate("replica.status.owner")) ? tabs : tabs.toReversed();
   travelSite.mute();
-  await edit("travel", owner, 20);
+  // An edit that refers to a pending note is sent only after the response for that note, which is discarded here.
+  const committed = new Set(expected.keys());
+  await edit("travel", owner, 20, (label) => committed.has(label));
   for await (const { rows } of annals.db.subscribe(SERIALS)) if (rows.at(-1)[1] === made.travel.at(-1)) break;
   await until(other, "status.pending === 20");
   travelSite.setOnline(false);
