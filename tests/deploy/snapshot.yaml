@@ -90,7 +90,7 @@ kind: Job
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
     app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
-  name: annals-bind-backup-f41c7fc6
+  name: annals-bind-backup-ac933292
   namespace: db
 spec:
   template:
