@@ -9,6 +9,7 @@
 //! [`suggest`] (spelling suggestions).
 
 pub mod error;
+mod float;
 pub mod instant;
 mod plural;
 pub mod reader;
@@ -26,6 +27,7 @@ pub use writer::write;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::float::widened;
     pub use crate::plural::counted;
     pub use crate::warning::{WARNING, WarningCode};
 

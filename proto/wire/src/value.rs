@@ -13,6 +13,7 @@ pub(crate) mod vector;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use annals_edn::internal::widened;
 use annals_edn::reader::number;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, is_name, read_one};
 use base64::Engine;
@@ -238,9 +239,7 @@ fn entries(map: &v1::ValueMap, side: Side) -> Result<Vec<(Edn, Edn)>, Error> {
 
 /// `#float 1.5`
 pub(crate) fn float_node(value: f32) -> Node {
-    // The shortest decimal that reads back as this float, not the float's exact value as a double.
-    let shortest = value.to_string().parse().unwrap_or(f64::from(value));
-    Node::Tagged(Symbol::new("float"), Box::new(Node::Double(shortest).into()))
+    Node::Tagged(Symbol::new("float"), Box::new(Node::Double(widened(value)).into()))
 }
 
 /// `#uri "…"`

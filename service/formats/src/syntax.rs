@@ -3,12 +3,11 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
+use annals_edn::internal::widened;
 use annals_edn::reader::{DEPTH_LIMIT, TEXT_LIMIT_BYTES};
 use annals_edn::{Code, Edn, Error, Keyword, Node, Span, Symbol, instant, is_name, read_one, reader};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::text::widened;
 
 /// The maximum number of values in one document, including collections and map keys. It bounds the memory of the forms.
 pub const VALUES_LIMIT: usize = 2_000_000;

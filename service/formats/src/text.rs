@@ -66,20 +66,6 @@ pub(crate) fn write_double(out: &mut Vec<u8>, value: f64) {
     }
 }
 
-/// The double with the shortest digits of `value`: 1.1 for the float 1.1, not 1.100000023841858. It narrows to `value`.
-pub(crate) fn widened(value: f32) -> f64 {
-    let shortest = || {
-        let mut buffer = [0_u8; 32];
-        let mut rest = &mut buffer[..];
-        CompactFormatter.write_f32(&mut rest, value).ok()?;
-        let unused = rest.len();
-        std::str::from_utf8(&buffer[..buffer.len() - unused]).ok()?.parse::<f64>().ok()
-    };
-    let shortest = if value.is_finite() { shortest() } else { None };
-    // Rounding twice can select a neighboring float, as it does for 7.038531e-26.
-    shortest.filter(|&double| double as f32 == value).unwrap_or(f64::from(value))
-}
-
 pub(crate) fn write_instant(out: &mut Vec<u8>, millis: i64) {
     in_memory(instant::write(&mut Utf8(out), millis));
     out.truncate(out.len() - EDN_OFFSET.len());

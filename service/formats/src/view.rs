@@ -3,11 +3,10 @@
 
 use std::borrow::Cow;
 
+use annals_edn::internal::widened;
 use annals_edn::{Code, Edn, Error, Node};
 use annals_wire::v1::value::Kind;
 use annals_wire::{Cell, v1, value};
-
-use crate::text::widened;
 
 /// The outermost level of a value whose elements have the type `T`.
 pub(crate) enum View<'a, T> {

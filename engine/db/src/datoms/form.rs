@@ -1,5 +1,6 @@
 //! Converts values to forms for results, datoms and reports. [`crate::identify::literal`] is the inverse.
 
+use annals_edn::internal::widened;
 use annals_edn::{Edn, Node, Symbol};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -26,7 +27,7 @@ pub fn form_ref(value: &ValueRef<'_>) -> Edn {
         ValueRef::Long(x) => Edn::long(x),
         ValueRef::Ref(e) => Edn::long(e.as_long()),
         ValueRef::BigInt(x) => Edn::new(Node::BigInt(x.clone())),
-        ValueRef::Float(x) => Edn::tagged("float", Edn::double(shortest(x))),
+        ValueRef::Float(x) => Edn::tagged("float", Edn::double(widened(x))),
         ValueRef::Double(x) => Edn::double(x),
         ValueRef::BigDec(x) => Edn::new(Node::BigDec(x.clone())),
         ValueRef::Instant(x) => Edn::instant(x),
@@ -41,12 +42,6 @@ pub fn form_ref(value: &ValueRef<'_>) -> Edn {
             Edn::vector(slots.iter().map(slot).collect())
         }
     }
-}
-
-/// The double whose shortest digits are those of the float: `0.1`, not `0.10000000149011612`.
-fn shortest(x: f32) -> f64 {
-    let digits = x.to_string();
-    digits.parse().unwrap_or_else(|_| f64::from(x))
 }
 
 #[cfg(test)]

@@ -25,7 +25,8 @@ const PIECES: [&str; 26] = [
 const LONGS: [i64; 7] = [0, -1, (1 << 53) - 1, 1 << 53, -(1 << 53), i64::MAX, i64::MIN];
 const DOUBLES: [f64; 12] =
     [0.0, -0.0, 2.0, 0.1, 1e21, 1e-7, 1e16, 5e-324, f64::MAX, f64::NAN, f64::INFINITY, f64::NEG_INFINITY];
-const FLOATS: [f32; 10] = [0.0, -0.0, 2.0, 1.1, 1e14, 1e30, 1e-45, f32::MAX, f32::NAN, f32::NEG_INFINITY];
+const FLOATS: [f32; 11] =
+    [0.0, -0.0, 2.0, 1.1, 3_154_416.3, 1e14, 1e30, 1e-45, f32::MAX, f32::NAN, f32::NEG_INFINITY];
 
 /// `count` forms, each from its own seed.
 pub fn forms(count: u64) -> impl Iterator<Item = Edn> {
