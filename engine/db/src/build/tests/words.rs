@@ -265,8 +265,10 @@ fn check_view(view: &Db, random: &mut Random, context: &str) {
 
 #[test]
 fn searches_equal_their_definition_in_every_view() {
+    /// Has two scores at a limit that are equal only after normalization.
+    const NEAR_TIE: u64 = 1_016_420_513;
     let mut kinds = BTreeSet::new();
-    for seed in seeds(0..24) {
+    for seed in seeds(0..24).chain([NEAR_TIE]) {
         let (mut random, port) = (Random(seed), Arc::default());
         let mut db = empty(Options { keep_history: seed % 4 != 0, ..Options::default() });
         let limits = NodeLimits { weight: [16, 256][seed as usize % 2], rows: 16, ..SMALL };

@@ -36,14 +36,35 @@ pub(super) fn missing_text() -> Error {
     damaged("a word index has a string that the database does not have")
 }
 
+/// Two scores that differ in their last bit can be equal in the result, which divides them by the best one. If that applies
+/// to the worst of `matches`, this divides all of `scored` and returns true, so that the limit treats them as a tie.
+fn normalize_if_it_adds_ties(scored: &mut [Scored], matches: &[Match]) -> bool {
+    let scores = matches.iter().map(|found| found.score);
+    let Some((best, worst)) = scores.clone().reduce(f64::max).zip(scores.reduce(f64::min)) else {
+        return false;
+    };
+    let adds_ties = scored.iter().any(|it| it.score != worst && it.score / best == worst / best);
+    if adds_ties {
+        scored.iter_mut().for_each(|it| it.score /= best);
+    }
+    adds_ties
+}
+
 impl Ranking<'_> {
     /// The matches, by entity.
     pub(super) fn matches(&self, with_texts: bool) -> Result<Vec<Match>> {
         let weights = self.attributes.iter().map(|(_, weight)| *weight);
         let check = || (self.progress)(0, self.candidates.bytes());
-        let scored = scored(self.search, self.candidates, weights, &check)?;
+        let mut scored = scored(self.search, self.candidates, weights, &check)?;
         let mut matches = match self.search.limit {
-            Some(limit) => self.best(&scored, limit, with_texts)?,
+            Some(limit) => {
+                let matches = self.best(&scored, limit, with_texts)?;
+                if normalize_if_it_adds_ties(&mut scored, &matches) {
+                    self.best(&scored, limit, with_texts)?
+                } else {
+                    matches
+                }
+            }
             None => self.resolve(&scored, with_texts)?,
         };
         let best = matches.iter().map(|found| found.score).fold(0.0, f64::max);
