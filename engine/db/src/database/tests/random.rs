@@ -168,7 +168,7 @@ impl Walk {
     /// Speculates on an earlier state of the newest value, which may precede its root.
     pub(super) fn branch_from_the_past(&mut self) {
         let (db, model) = self.held[self.held.len() - 1].clone();
-        let t = T(1 + self.random.below(db.basis().0));
+        let t = T(1 + self.random.below(db.basis().0.max(1)));
         let Ok(past) = db.at(t) else { return };
         self.held.push((past.fork(), model.at(t)));
         for _ in 0..3 {

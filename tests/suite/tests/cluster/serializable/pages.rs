@@ -99,14 +99,11 @@ async fn every_change_of_the_page_is_a_conflict() {
         let (name, mut random) = (&format!("seed-{seed}"), Rng::with_seed(seed));
         let random_job =
             |random: &mut Rng, id| job(id, random.u64(..30), ["queued", "done"][random.usize(..2)]);
-        create_jobs(
-            client,
-            name,
-            Vec::from_iter((0..seed).map(|id| random_job(&mut random, id))).into_iter(),
-        )
-        .await;
+        let count = seed % 12;
+        let jobs = Vec::from_iter((0..count).map(|id| random_job(&mut random, id)));
+        create_jobs(client, name, jobs.into_iter()).await;
         for number in (0..6 * READS).map(|step| step % READS) {
-            let id = random.u64(..seed + 2);
+            let id = random.u64(..count + 2);
             let change = match random.u8(..4) {
                 0 => format!("[:db/retractEntity [:job/id {id}]]"),
                 1 => format!("{{:job/id {id} :job/state :{}}}", ["queued", "done"][random.usize(..2)]),
