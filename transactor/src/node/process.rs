@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use annals_edn::Error;
 use annals_store::internal::is_outage;
+use annals_transport::internal::purge_immediately;
 use annals_transport::machine_name;
 use annals_transport::process::memory::choose_page_size;
 use futures_util::FutureExt;
@@ -44,6 +45,7 @@ pub async fn run_as(
 ) -> Result<(), Error> {
     let config = config.clone().of_host(&machine_name().unwrap_or_default())?;
     choose_page_size(config.memory.limit_bytes());
+    purge_immediately(config.memory.limit_bytes());
     let outcome = serve(&config, stop, ready).await;
     match (outcome, &config.data_dir) {
         (Err(error), Some(dir)) if config.enroll && was_removed(&error) => {

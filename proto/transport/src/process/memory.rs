@@ -5,6 +5,7 @@
 pub(crate) mod allocator;
 mod held;
 mod messages;
+pub(crate) mod purging;
 mod requests;
 
 use std::fs;
