@@ -30,7 +30,7 @@ const TYPES: [(&str, &str); 13] = [
 #[test]
 fn frozen_formats_open_and_their_transactions_are_sent_with_the_same_bytes() {
     let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility");
-    for name in ["replica-1", "replica-3", "replica-4"] {
+    for name in ["replica-1", "replica-3", "replica-4", "replica-5"] {
         check(&frozen.join(name).join("messages"));
     }
 }

@@ -75,7 +75,7 @@ fn what_this_standalone_store_writes_opens() {
 
 #[test]
 fn what_earlier_standalone_stores_wrote_opens() {
-    for name in ["standalone-1", "standalone-2", "standalone-3", "standalone-4"] {
+    for name in ["standalone-1", "standalone-2", "standalone-3", "standalone-4", "standalone-5"] {
         check(&Path::new("../../tests/compatibility").join(name));
     }
 }
