@@ -4,7 +4,7 @@ use std::io::Write;
 
 /// The double with the shortest digits of `value`: 1.1 for the float 1.1, not 1.100000023841858. It narrows to `value`.
 ///
-/// Every output format uses this function, because algorithms disagree if two decimals are equally short and close.
+/// The output formats share this function, because algorithms disagree if two decimals are equally short and close.
 #[must_use]
 pub fn widened(value: f32) -> f64 {
     let shortest = || {
