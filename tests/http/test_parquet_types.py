@@ -79,6 +79,14 @@ def test_a_list_of_floats_becomes_a_vector(server, tmp_path):
     assert " ".join(found.split()) == '{:item/v #bytes "AACAPwAAAAA="}'
 
 
+def test_a_float_is_not_rounded_to_its_neighbor(server, tmp_path):
+    file, database = tmp_path / "item.parquet", server.create_database()
+    duckdb.sql(f"COPY (SELECT '7.038531e-26'::FLOAT AS v) TO '{file}'")
+    server.annals("import", database, file, "--type", "v=float", "--yes")
+    found = server.annals("query", database, "[:find ?v . :where [_ :item/v ?v]]")
+    assert struct.pack(">f", float(found.split()[-1])).hex() == "15ae43fd"
+
+
 def test_a_variant_is_rejected(server, tmp_path):
     duckdb.sql(f"COPY (SELECT 1::VARIANT AS v) TO '{tmp_path}/item.parquet'")
     done = server.run("import", server.create_database(), tmp_path / "item.parquet", "--dry-run")

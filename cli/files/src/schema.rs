@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::str::FromStr;
 
+use annals_edn::internal::widened;
 use annals_edn::{Edn, Keyword, is_name};
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, ToPrimitive};
@@ -126,7 +127,12 @@ impl Type {
                 .or_else(|| whole().map(|whole| whole.with_scale(0).into_bigint_and_exponent().0))
                 .map(Edn::bigint),
             Type::Bigdec => decimal().map(Edn::bigdec),
-            _ => digits.parse().ok().filter(|double: &f64| double.is_finite()).map(Edn::double),
+            _ => {
+                let double = digits.parse().ok().filter(|double: &f64| double.is_finite())?;
+                // Narrowing the double rounds a second time, which can select a neighboring float.
+                let float = (*self == Type::Float).then(|| digits.parse::<f32>().ok()).flatten();
+                Some(Edn::double(float.filter(|&float| float != double as f32).map_or(double, widened)))
+            }
         }
     }
 
@@ -457,6 +463,8 @@ mod tests {
             ("bigint", "18446744073709551616", "18446744073709551616N"),
             ("double", "1.50", "1.5"),
             ("double", "-Infinity", "##-Inf"),
+            ("float", "0.123456789", "0.123456789"),
+            ("float", "7.038531e-26", "7.038530691851209e-26"),
             ("bigdec", "1.50", "1.50M"),
             ("instant", "2026-12-18", "#inst \"2026-12-18T00:00:00.000-00:00\""),
             (

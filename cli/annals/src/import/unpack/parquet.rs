@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use annals_edn::internal::widened;
 use annals_edn::{Code, Edn, Error};
 use annals_files::internal::Spool;
 use base64::Engine;
@@ -310,7 +311,7 @@ fn scalar(field: &Field) -> Value {
         }
         Field::Float16(x) => double(x.to_f64()),
         // The shortest decimal that identifies the float, which is what its writer displays.
-        Field::Float(x) => double(x.to_string().parse().unwrap_or(f64::NAN)),
+        Field::Float(x) => double(widened(*x)),
         Field::Double(x) => double(*x),
         Field::Date(days) => instant(i64::from(*days) * DAY_MS, 0),
         Field::TimestampMillis(millis) => instant(*millis, 0),

@@ -7,6 +7,7 @@
 
 use std::io::{self, Read, Write};
 
+use annals_edn::internal::widened;
 use annals_edn::{Edn, Node};
 
 use crate::output::json::to_json;
@@ -81,7 +82,7 @@ impl Cell {
             Cell::Boolean(value) => Edn::bool(value),
             Cell::Long(value) => Edn::long(value),
             Cell::Instant(ms) => Edn::instant(ms),
-            Cell::Float(value) => Edn::double(value.to_string().parse().unwrap_or(f64::from(value))),
+            Cell::Float(value) => Edn::double(widened(value)),
             Cell::Double(value) => Edn::double(value),
             Cell::Uuid(bits) => Edn::uuid(bits),
             Cell::Decimal(text) | Cell::Text(text) | Cell::Bytes(text) => Edn::string(text),
