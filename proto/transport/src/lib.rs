@@ -87,7 +87,7 @@ pub mod internal {
         client::connect::reaches_another_host,
         client::padding::Padding,
         client::segments::{abandon_fetches_if, has_reached_majority},
-        process::memory::purging::purge_immediately,
+        process::memory::purging::{purge_immediately, release_thread_pages},
         process::progress::{Operation, ProgressWatch, Stall},
         server::health::balancing::Balancing,
         server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions},

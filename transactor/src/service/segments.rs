@@ -9,6 +9,7 @@ use annals_edn::{Code, Error};
 use annals_store::Hash;
 use annals_store::internal::{HotList, Upload, has_all, is_loss};
 use annals_transport::context::note_database;
+use annals_transport::internal::release_thread_pages;
 use annals_wire::db::limits_to_wire;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::v1::segment_service_server::SegmentService;
@@ -160,11 +161,13 @@ impl<E: Engine> SegmentService for Service<E> {
                 hashes
                     .iter()
                     .zip(present.into_iter().map(|is_here| Ok(is_here.then(Bytes::new))))
-                    .all(respond)
+                    .all(respond);
             } else {
                 let read = hashes.chunks(store.concurrency()).flat_map(|some| store.get_all(some));
-                hashes.iter().zip(read).all(respond)
+                hashes.iter().zip(read).all(respond);
             }
+            // A burst of fetches starts dozens of threads, which later fetches keep alive by using them in turn.
+            release_thread_pages();
         });
         let mut response = Response::new(ReceiverStream::new(receive));
         if self.group.parts().raft.leadership().borrow().is_some() {

@@ -66,6 +66,7 @@ pub fn avoid_huge_pages() {
     // If the kernel refuses, nothing changes.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+    purging::purge_single_pages();
 }
 
 /// Avoids huge pages if a server's memory limit is too low to spare the hundreds of MiB that they add. They do so even
@@ -78,10 +79,6 @@ pub fn choose_page_size(limit_bytes: u64) {
 
 /// Returns the allocator's free pages to the kernel. Otherwise an idle process keeps them indefinitely. Call it on the
 /// thread that freed the memory.
-#[allow(unsafe_code)]
 pub fn release_free() {
-    #[cfg(feature = "allocator")]
-    allocator::clear_cache();
-    // SAFETY: the function takes no pointers and can be called from any thread at any time.
-    unsafe { libmimalloc_sys::mi_collect(true) }
+    purging::collect(true);
 }
