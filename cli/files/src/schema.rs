@@ -146,6 +146,12 @@ impl Type {
             (Type::Bigint | Type::Double | Type::Float | Type::Bigdec, Datum::Long(value)) => {
                 self.read_number(&value.to_string())
             }
+            // Only such a double can be halfway between two floats. Its digits then decide, as they do in a text cell.
+            (Type::Float, Datum::Double(value))
+                if value.is_normal() && value.to_bits().trailing_zeros() >= 28 =>
+            {
+                self.read_number(&format!("{value:e}"))
+            }
             (Type::Double | Type::Float, Datum::Double(value)) => Some(Edn::double(*value)),
             (Type::Long | Type::Bigint | Type::Bigdec, Datum::Double(value)) => {
                 self.read_number(&value.to_string())
@@ -479,6 +485,14 @@ mod tests {
         ];
         for (value_type, text, expected) in cases {
             assert_eq!(read(value_type, text).as_deref(), Some(expected), "{value_type} {text}");
+        }
+    }
+
+    #[test]
+    fn a_json_number_and_a_cell_become_the_same_float() {
+        for text in ["7.038531e-26", "-7.038531e-26", "0.1", "1.5", "0.0", "1e39"] {
+            let number = Type::Float.read(&json::value(text).unwrap(), Spelling::default());
+            assert_eq!(number.map(|form| form.to_string()), read("float", text), "{text}");
         }
     }
 
