@@ -32,19 +32,19 @@ pub fn purge_immediately(limit_bytes: u64) {
     }
 }
 
-/// Makes this thread's free pages available to all threads. Unlike [`release_free`](super::release_free), it leaves the
-/// rest of the heap alone, so it is cheap enough to follow each task of a thread pool.
+/// Makes this thread's free pages available to all threads. Unlike [`release_free`](super::release_free), it returns to the
+/// kernel only the pages whose delay has expired, so it is cheap enough to follow each task of a thread pool.
 pub fn release_thread_pages() {
     collect(false);
 }
 
-/// Releases this thread's free pages. With `purge`, also returns the free pages of the whole heap to the kernel.
+/// Releases this thread's free pages. With `force`, all free pages return to the kernel without the usual delay.
 #[allow(unsafe_code)]
-pub(super) fn collect(purge: bool) {
+pub(super) fn collect(force: bool) {
     #[cfg(feature = "allocator")]
     super::allocator::clear_cache();
     // SAFETY: the function takes no pointers and can be called from any thread at any time.
-    unsafe { libmimalloc_sys::mi_collect(purge) }
+    unsafe { libmimalloc_sys::mi_collect(force) }
 }
 
 #[allow(unsafe_code)]
