@@ -146,7 +146,7 @@ impl Type {
             (Type::Bigint | Type::Double | Type::Float | Type::Bigdec, Datum::Long(value)) => {
                 self.read_number(&value.to_string())
             }
-            // Only such a double can be halfway between two floats. Its digits then decide, as they do in a text cell.
+            // A double halfway between two floats has 28 or more trailing zero bits. Round it from its decimal digits.
             (Type::Float, Datum::Double(value))
                 if value.is_normal() && value.to_bits().trailing_zeros() >= 28 =>
             {
