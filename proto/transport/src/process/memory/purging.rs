@@ -33,7 +33,7 @@ pub fn purge_immediately(limit_bytes: u64) {
 }
 
 /// Makes this thread's free pages available to all threads. Unlike [`release_free`](super::release_free), it returns to the
-/// kernel only the pages whose delay has expired, so it is cheap enough to follow each task of a thread pool.
+/// kernel only the pages whose delay has expired.
 pub fn release_thread_pages() {
     collect(false);
 }
