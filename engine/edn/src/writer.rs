@@ -12,6 +12,7 @@ use std::fmt::{self, Write};
 use bigdecimal::BigDecimal;
 
 use crate::instant;
+use crate::reader::number::DIGITS_LIMIT;
 use crate::{Edn, Node};
 
 /// Appends `form` to `out`, which can be reused for several forms.
@@ -106,11 +107,21 @@ fn write_decimal(out: &mut impl Write, value: &BigDecimal) -> fmt::Result {
     } else if scale > 0 && leading_exponent >= -6 {
         write_plain(out, digits, scale)?;
     } else {
-        let (first, rest) = digits.split_at(1);
-        let point = if rest.is_empty() { "" } else { "." };
-        write!(out, "{first}{point}{rest}E{leading_exponent:+}")?;
+        let exponent = readable_exponent(leading_exponent, scale);
+        match scale + exponent {
+            0 => out.write_str(digits)?,
+            scale => write_plain(out, digits, scale)?,
+        }
+        write!(out, "E{exponent:+}")?;
     }
     out.write_char('M')
+}
+
+/// The exponent of the leading digit, or else the nearest one that the reader accepts, if the point can move that far.
+fn readable_exponent(leading_exponent: i64, scale: i64) -> i64 {
+    const LIMIT: i64 = DIGITS_LIMIT as i64;
+    let nearest = leading_exponent.clamp(-LIMIT, LIMIT);
+    if (0..=LIMIT).contains(&(scale + nearest)) { nearest } else { leading_exponent }
 }
 
 fn write_plain(out: &mut impl Write, digits: &str, scale: i64) -> fmt::Result {

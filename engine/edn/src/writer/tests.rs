@@ -77,6 +77,7 @@ fn canonical_texts_are_written_as_they_are() {
     let texts = [
         "[:find ?e . :in $ % :where [?e :a/b \"x\\\"\\\\\\n\"]]",
         "{:a 1.0 :b -0.0 :c 1e300 :d 1e-7 :e 1.50M :f 0.001M :g 1E+3M :h 1.2E-9M :i 0.00M}",
+        "[1E+10000M 12E+10000M -123.45E+10000M 1.2E-10000M 0.0012E-10000M 0.00E-10000M]",
         "#{##Inf ##-Inf ##NaN}",
         "(\\newline \\space \\tab \\return \\a \\\\ \\u0000)",
         "#inst \"2020-01-01T00:00:00.000-00:00\"",
