@@ -56,6 +56,12 @@ const QUERIES: &[Asked] = &[
         "[\"thyme\" :soil/chalk]",
     ),
     (
+        "?given",
+        &["[(identity ?given) ?p]", "(or [?p :seed/count] [?p :plant/soil :soil/peat])"],
+        ("$ [?given ...]", "[[:plant/name \"thyme\"] [:plant/name \"odd\"] [:plant/name \"nobody\"]]"),
+        "[[:plant/name \"thyme\"]]",
+    ),
+    (
         "?v",
         &["[(keyword \"soil\" ?n) ?a]", "[?a ?b ?v]", "[?b :db/ident :soil/ph]"],
         ("$ ?n", "\"peat\""),

@@ -48,8 +48,8 @@ struct Naive<'a> {
     rules: Vec<HashSet<Vec<Datum>>>,
 }
 
-/// The rows of a query on one database, a datum a find element; `None` when there are too many on the way or a function
-/// fails. All queries on one [`Known`] have the same rules.
+/// The rows of a query on one database, a datum a find element; `None` when there are too many on the way, or a function
+/// fails or returns a lookup ref. All queries on one [`Known`] have the same rules.
 pub fn answer(
     checked: &CheckedQuery,
     db: &Db,
@@ -325,8 +325,18 @@ impl Naive<'_> {
                 self.nested(self.query.constant(*query), &args[1..])
             }
             // Which failures are told is another test.
-            (function, _) => function.call(&args).map_err(|_| Unready::TooMany),
+            (function, _) => match function.call(&args) {
+                // Patterns run first here, so they cannot resolve a computed lookup ref. The tests of `names` cover those.
+                Ok(value) if self.is_lookup_ref(&value) => Err(Unready::TooMany),
+                result => result.map_err(|_| Unready::TooMany),
+            },
         }
+    }
+
+    fn is_lookup_ref(&self, value: &Datum) -> bool {
+        let items = value.items().unwrap_or_default();
+        let [Datum::Value(Value::Keyword(ident)), _] = &items[..] else { return false };
+        self.db.schema().attribute_of(ident).is_some_and(|attribute| attribute.unique.is_some())
     }
 
     /// The answer to a query on the same database and `args`.
