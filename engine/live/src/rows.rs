@@ -6,6 +6,8 @@
 
 mod cell;
 
+use std::cmp::Ordering;
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -27,6 +29,8 @@ pub(crate) struct Slice {
     keys: Vec<u64>,
     /// the end of each group in `row_ends`
     group_ends: Vec<u32>,
+    /// the ascending offsets in `bytes` of the ids that are encoded as longs, and of the longs that are encoded as ids
+    retyped: Vec<u32>,
 }
 
 /// The rows of a slice that have one key.
@@ -38,9 +42,13 @@ pub(crate) struct Group<'a> {
     end: usize,
 }
 
-/// One row of a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Row<'a>(&'a [u8]);
+/// One row of a result. Rows are compared by their encodings.
+#[derive(Clone, Copy)]
+pub struct Row<'a> {
+    slice: &'a Slice,
+    start: u32,
+    end: u32,
+}
 
 /// A list of rows, which share the memory of their results.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +57,10 @@ pub struct Rows(Vec<(Arc<Slice>, Range<usize>)>);
 impl Slice {
     pub(crate) fn push_value(&mut self, value: ValueRef<'_>) {
         cell::put_value(&mut self.bytes, value);
+    }
+
+    pub(crate) fn push_result(&mut self, value: ValueRef<'_>) {
+        cell::put_result(&mut self.bytes, value, &mut self.retyped);
     }
 
     pub(crate) fn push_form(&mut self, form: &Edn) {
@@ -72,6 +84,7 @@ impl Slice {
         self.row_ends.shrink_to_fit();
         self.keys.shrink_to_fit();
         self.group_ends.shrink_to_fit();
+        self.retyped.shrink_to_fit();
         Arc::new(self)
     }
 
@@ -81,7 +94,10 @@ impl Slice {
 
     /// Its size in memory.
     pub(crate) fn size(&self) -> usize {
-        size_of::<Slice>() + self.bytes.len() + self.row_ends.len() * 4 + self.keys.len() * 12
+        size_of::<Slice>()
+            + self.bytes.len()
+            + (self.row_ends.len() + self.retyped.len()) * 4
+            + self.keys.len() * 12
     }
 
     pub(crate) fn keys(&self) -> &[u64] {
@@ -96,7 +112,8 @@ impl Slice {
     }
 
     fn row(&self, at: usize) -> Row<'_> {
-        Row(&self.bytes[span(&self.row_ends, at..at + 1)])
+        let Range { start, end } = span(&self.row_ends, at..at + 1);
+        Row { slice: self, start: start as u32, end: end as u32 }
     }
 }
 
@@ -149,14 +166,46 @@ pub fn entity_digest<'a>(e: EntityId, facts: impl Iterator<Item = (&'a str, Valu
 impl<'a> Row<'a> {
     /// The values of the columns. Those of a scope are the entity, the ident of the attribute and the value.
     pub fn cells(self) -> impl Iterator<Item = Cell> + 'a {
-        let mut rest = self.0;
-        std::iter::from_fn(move || (!rest.is_empty()).then(|| cell::take(&mut rest)))
+        let is_retyped =
+            move |rest: &[u8]| self.slice.retyped.binary_search(&(self.end - rest.len() as u32)).is_ok();
+        let mut rest = self.bytes();
+        std::iter::from_fn(move || (!rest.is_empty()).then(|| cell::take(&mut rest, &is_retyped)))
     }
 
     /// The size of its encoding, in bytes.
     #[must_use]
     pub fn size(self) -> usize {
-        self.0.len()
+        self.bytes().len()
+    }
+
+    fn bytes(self) -> &'a [u8] {
+        &self.slice.bytes[self.start as usize..self.end as usize]
+    }
+}
+
+impl PartialEq for Row<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes() == other.bytes()
+    }
+}
+
+impl Eq for Row<'_> {}
+
+impl PartialOrd for Row<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Row<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.bytes().cmp(other.bytes())
+    }
+}
+
+impl fmt::Debug for Row<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_tuple("Row").field(&self.bytes()).finish()
     }
 }
 
@@ -182,5 +231,40 @@ impl Rows {
     /// The rows, in order.
     pub fn iter(&self) -> impl Iterator<Item = Row<'_>> {
         self.0.iter().flat_map(|(slice, rows)| rows.clone().map(|at| slice.row(at)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_db::Value;
+
+    use super::*;
+
+    /// Two rows, each with `value` alone and in a tuple.
+    fn result(value: &Value) -> (Vec<Value>, Arc<Slice>) {
+        let tuple = Value::Tuple([None, Some(value.clone()), Some(Value::Long(-1))].into());
+        let (cells, mut slice) = (vec![Value::Long(7), value.clone(), tuple], Slice::default());
+        for key in 0..2 {
+            cells.iter().for_each(|cell| slice.push_result(cell.as_ref()));
+            slice.end_row(key);
+        }
+        (cells, slice.shared())
+    }
+
+    #[test]
+    fn an_id_and_the_equal_long_are_the_same_result_and_keep_their_types() {
+        for id in [0, 1, cell::FIRST_USUAL_ID - 1, cell::FIRST_USUAL_ID, EntityId::MAX.0] {
+            let [of_id, of_long] = [Value::Ref(EntityId(id)), Value::Long(id.cast_signed())].map(|value| {
+                let (cells, slice) = result(&value);
+                // `Debug` shows the types, whatever equality makes of them.
+                let expected = format!("{:?}", Vec::from_iter(cells.into_iter().map(Cell::Value)));
+                for at in 0..2 {
+                    assert_eq!(format!("{:?}", Vec::from_iter(slice.row(at).cells())), expected);
+                }
+                slice
+            });
+            assert_eq!(of_id.row(0), of_long.row(1));
+            assert!(of_id.groups().map(|group| group.hash()).eq(of_long.groups().map(|group| group.hash())));
+        }
     }
 }

@@ -286,7 +286,7 @@ fn add_batch(
         for (column, forms) in batch.columns.iter().zip(&pulled) {
             match (forms, column.get_ref(row)) {
                 (Some(forms), _) => slice.push_form(&forms[row]),
-                (None, Some(value)) => slice.push_value(value),
+                (None, Some(value)) => slice.push_result(value),
                 (None, None) => slice.push_form(&column.get(row).to_edn()),
             }
         }

@@ -1,4 +1,4 @@
-//! Encodes the rows and differences of subscriptions. The encoding depends only on the rows, and not on their plan.
+//! Encodes the rows and differences of subscriptions. The encoding depends only on the rows, and not on their slices.
 
 use annals_db::Column;
 use annals_edn::Edn;

@@ -11,8 +11,11 @@
 //! ```
 //!
 //! Counts and code points have four bytes. The bytes never leave the process, except as a digest.
+//!
+//! In a query, an entity id equals the long of the same value, and the plan decides which of the two a join keeps. Results
+//! therefore encode both [in one way](usual_type), and list the offsets of the values that had the other type.
 
-use annals_db::{Value, ValueRef, ValueType};
+use annals_db::{EntityId, Value, ValueRef, ValueType};
 use annals_edn::{Edn, Node};
 use annals_query::datum::value_to_edn;
 
@@ -24,6 +27,9 @@ const VECTOR: u8 = 35;
 const SET: u8 = 36;
 const MAP: u8 = 37;
 const TAGGED: u8 = 38;
+
+/// Most ids, including imported ones, are at least this, and most longs are smaller. The digests in tokens depend on it.
+pub(super) const FIRST_USUAL_ID: u64 = 1 << 41;
 
 const ENCODED_HERE: &str = "the bytes were written by this module";
 
@@ -47,13 +53,38 @@ impl Cell {
     }
 }
 
+/// Appends the value of a datom.
 pub(super) fn put_value(out: &mut Vec<u8>, value: ValueRef<'_>) {
+    put_with(out, value, &mut |out, scalar| scalar.encode(out));
+}
+
+/// Appends a value of a query result, and adds to `retyped` the offset of each id or long whose type it changes.
+pub(super) fn put_result(out: &mut Vec<u8>, value: ValueRef<'_>, retyped: &mut Vec<u32>) {
+    put_with(out, value, &mut |out, scalar| match usual_type(&scalar) {
+        Some(usual) => {
+            retyped.push(out.len() as u32);
+            usual.encode(out);
+        }
+        None => scalar.encode(out),
+    });
+}
+
+/// The equal value of the likelier type, if `value` has the other.
+fn usual_type(value: &ValueRef<'_>) -> Option<ValueRef<'static>> {
+    match *value {
+        ValueRef::Ref(e) if e.0 < FIRST_USUAL_ID => Some(ValueRef::Long(e.0.cast_signed())),
+        ValueRef::Long(n) => EntityId::from_long(n).filter(|e| e.0 >= FIRST_USUAL_ID).map(ValueRef::Ref),
+        _ => None,
+    }
+}
+
+fn put_with(out: &mut Vec<u8>, value: ValueRef<'_>, put_scalar: &mut impl FnMut(&mut Vec<u8>, ValueRef<'_>)) {
     // A computed tuple can be nested more deeply than the stored format allows.
-    let ValueRef::Tuple(slots) = value else { return value.encode(out) };
+    let ValueRef::Tuple(slots) = value else { return put_scalar(out, value) };
     put_head(out, TUPLE, slots.len());
     for slot in slots {
         match slot {
-            Some(value) => put_value(out, value.as_ref()),
+            Some(value) => put_with(out, value.as_ref(), put_scalar),
             None => out.push(NIL),
         }
     }
@@ -99,14 +130,23 @@ fn put_head(out: &mut Vec<u8>, tag: u8, number: usize) {
     out.extend((number as u32).to_le_bytes());
 }
 
-/// Reads the cell at the front of `bytes`.
-pub(super) fn take(bytes: &mut &[u8]) -> Cell {
-    let tag = bytes[0];
+/// Reads the cell at the front of `bytes`. `is_retyped` tells whether [`put_result`] changed the type of the value at the
+/// front of its argument.
+pub(super) fn take(bytes: &mut &[u8], is_retyped: &impl Fn(&[u8]) -> bool) -> Cell {
+    let (tag, start) = (bytes[0], *bytes);
     if tag < TUPLE {
-        return Cell::Value(Value::decode(bytes).expect(ENCODED_HERE));
+        return Cell::Value(match Value::decode(bytes).expect(ENCODED_HERE) {
+            Value::Ref(e) if is_retyped(start) => Value::Long(e.0.cast_signed()),
+            Value::Long(n) if is_retyped(start) => Value::Ref(EntityId(n.cast_unsigned())),
+            value => value,
+        });
     }
     *bytes = &bytes[1..];
-    let form = |bytes: &mut &[u8]| take(bytes).into_form();
+    let form = |bytes: &mut &[u8]| take(bytes, is_retyped).into_form();
+    let take_value = |bytes: &mut &[u8]| match take(bytes, is_retyped) {
+        Cell::Value(value) => Some(value),
+        Cell::Form(_) => None,
+    };
     let items = |bytes: &mut &[u8]| (0..take_number(bytes)).map(|_| form(bytes)).collect();
     Cell::Form(Edn::new(match tag {
         TUPLE => {
@@ -122,13 +162,6 @@ pub(super) fn take(bytes: &mut &[u8]) -> Cell {
         }
         _ => Node::Nil,
     }))
-}
-
-fn take_value(bytes: &mut &[u8]) -> Option<Value> {
-    match take(bytes) {
-        Cell::Value(value) => Some(value),
-        Cell::Form(_) => None,
-    }
 }
 
 fn take_number(bytes: &mut &[u8]) -> u32 {
