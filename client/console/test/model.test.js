@@ -3,10 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runnerImport } from "vite";
 
-// Node.js 20 lacks this.
-Map.groupBy ??= (items, keyOf) =>
-  items.reduce((groups, item) => groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item]), new Map());
-
 const load = async (path) => (await runnerImport(new URL(`../src/${path}.ts`, import.meta.url).pathname)).module;
 const { netChanges } = await load("model/changes");
 const { isSingleForm, offsetOfByte, outline } = await load("model/edn");

@@ -1,4 +1,4 @@
-import{_ as e,a,c as n,d,f,g,h,i,l,m,n as c,o,p,r,s,t,u,v,y}from"./codemirror-BXKJRnVW.js";import{r as _,t as b}from"./react-Bw-NiJ2T.js";import{d as x,i as S,o as C,r as w}from"./index-9y19Mjrv.js";var T=_(),E=`!=
+import{_ as e,a,c as n,d,f,g,h,i,l,m,n as c,o,p,r,s,t,u,v,y}from"./codemirror-DIZBvaGm.js";import{r as _,t as b}from"./react-Bw-NiJ2T.js";import{d as x,i as S,o as C,r as w}from"./index-BJV0njbi.js";var T=_(),E=`!=
 *
 +
 -
