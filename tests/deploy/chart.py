@@ -23,7 +23,7 @@ Object = dict[str, Any]
 class Objects(list[Object]):
     """What a release consists of."""
 
-    def of(self, kind: str) -> "Objects":
+    def of(self, kind: str) -> Objects:
         return Objects(item for item in self if item["kind"] == kind)
 
     def one(self, kind: str, name: str) -> Object:
@@ -34,7 +34,7 @@ class Objects(list[Object]):
     def has(self, kind: str, name: str) -> bool:
         return any(item["metadata"]["name"] == name for item in self.of(kind))
 
-    def hooks(self, event: str) -> "Objects":
+    def hooks(self, event: str) -> Objects:
         """The Helm hooks of an event, in the order in which they run."""
         found = [item for item in self if annotations(item).get("helm.sh/hook") == event]
         return Objects(sorted(found, key=lambda item: int(annotations(item).get("helm.sh/hook-weight", 0))))

@@ -88,7 +88,7 @@ class ApiServer:
     def is_ready(self) -> bool:
         try:
             return bool(self.ask("GET", "readyz", plain=True))
-        except (OSError, Refused):
+        except OSError, Refused:
             return False
 
     def ask(self, method: str, path: str, body: Object | None = None, *, plain: bool = False) -> Any:

@@ -98,7 +98,7 @@ class Pod:
     """One pod: its address, its folders, its processes."""
 
     def __init__(
-        self, cluster: "Cluster", name: str, template: Object, claims: dict[str, str], image: Path | None = None
+        self, cluster: Cluster, name: str, template: Object, claims: dict[str, str], image: Path | None = None
     ) -> None:
         self.cluster, self.name, self.template = cluster, name, template
         self.image = image or cluster.image

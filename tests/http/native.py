@@ -18,7 +18,7 @@ class Database:
         self.endpoint, self.name, self.path = endpoint, name, f"/v1/databases/{name}"
 
     @classmethod
-    def create(cls, endpoint: Endpoint, *transactions: Any) -> "Database":
+    def create(cls, endpoint: Endpoint, *transactions: Any) -> Database:
         database = cls(endpoint, f"native-{next(_numbers)}")
         database.recreate(*transactions)
         return database
@@ -29,7 +29,7 @@ class Database:
         for data in transactions:
             self.transact(data)
 
-    def at(self, endpoint: Endpoint) -> "Database":
+    def at(self, endpoint: Endpoint) -> Database:
         return Database(endpoint, self.name)
 
     def get(self, operation: str, headers: dict[str, str] | None = None, **parameters: Any) -> Response:

@@ -130,7 +130,7 @@ class Deployment(Servers):
                 connection.request("GET", path)
                 response = connection.getresponse()
                 return response.status, response.read().decode()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, ""
 
     def recent_log(self, name: str) -> str:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 ROOT = Path(__file__).resolve().parents[2]
 ANNALS = os.environ.get("ANNALS") or str(ROOT / "target/debug/annals")
@@ -25,7 +25,6 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 TIMEOUT_SECONDS = 180.0
 IS_LINUX = sys.platform == "linux"
 
-T = TypeVar("T")
 Variables = Mapping[str, str]
 _reserved: list[socket.socket] = []
 
@@ -248,7 +247,7 @@ def command(*words: str | Path, **options: Any) -> str:
     return output_of(run(*words, **options))
 
 
-def wait_for(what: str, condition: Callable[[], T | None], seconds: float = TIMEOUT_SECONDS) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None], seconds: float = TIMEOUT_SECONDS) -> T:
     """Polls for a change that no event announces, and returns the first true value of `condition`."""
     deadline = time.monotonic() + seconds
     while not (value := condition()):

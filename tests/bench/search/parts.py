@@ -16,13 +16,12 @@ from itertools import cycle, islice
 from multiprocessing import get_context
 from pathlib import Path
 from statistics import geometric_mean, median
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import annalsdb  # type: ignore[import-not-found, unused-ignore]
 from corpus import SAMPLES, TEXTS, VECTORS, Search, articles, prepared, texts_and_searches, vectors
 from engines import Annals, AnnalsFields, Fts5, Fts5Fields, Pgvector, Postgres, PostgresFields, Tantivy, run_index_job
 
-T = TypeVar("T")
 ENGINES: dict[str, Any] = dict(annals=Annals, fts5=Fts5, postgres=Postgres, tantivy=Tantivy, pgvector=Pgvector)
 SYSTEMS = os.environ["SYSTEMS"].split(",")
 EDIT_SECONDS, EDITS_PER_SECOND, SECONDS_BETWEEN_JOBS = 20, 100, 3
@@ -52,7 +51,7 @@ def table(title: str, columns: dict[str, dict[str, float]]) -> None:
     print(flush=True)
 
 
-def timed(call: Callable[[T], object], inputs: Iterable[T], seconds: float) -> list[tuple[T, float]]:
+def timed[T](call: Callable[[T], object], inputs: Iterable[T], seconds: float) -> list[tuple[T, float]]:
     """Calls with each input until the time is up, but at least five times. Returns the milliseconds of each."""
     gc.freeze()  # A collection would otherwise traverse the corpus.
     samples: list[tuple[T, float]] = []
@@ -65,11 +64,11 @@ def timed(call: Callable[[T], object], inputs: Iterable[T], seconds: float) -> l
     return samples
 
 
-def warmed(call: Callable[[T], object], inputs: list[T], seconds: float) -> list[T]:
+def warmed[T](call: Callable[[T], object], inputs: list[T], seconds: float) -> list[T]:
     return [each for each, _ in timed(call, inputs, seconds)]
 
 
-def latency(call: Callable[[T], object], inputs: list[T]) -> float:
+def latency[T](call: Callable[[T], object], inputs: list[T]) -> float:
     return median(ms for _, ms in timed(call, cycle(warmed(call, inputs, 2)), 1.5))
 
 

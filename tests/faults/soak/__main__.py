@@ -71,7 +71,7 @@ def main() -> int:
                 find_leaks(run, cluster)
             else:
                 soak(run, cluster)
-    except (Exception, KeyboardInterrupt):
+    except Exception, KeyboardInterrupt:
         run.check("the test runs to its end", False, traceback.format_exc())
     is_passed = not run.failures
     if is_passed:

@@ -73,7 +73,7 @@ class Monitor:
             resident, peak = (int(status[key].split()[0]) * 1024 for key in ("VmRSS", "VmHWM"))
             ticks = sum(map(int, (directory / "stat").read_text().rpartition(")")[2].split()[11:13]))
             descriptors = len(os.listdir(directory / "fd"))
-        except (OSError, KeyError):
+        except OSError, KeyError:
             return None
         return Sample(self.run.now(), resident, peak, descriptors, ticks / os.sysconf("SC_CLK_TCK"), metrics)
 

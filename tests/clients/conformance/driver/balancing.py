@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from .application import Application
 from .fleet import DATABASE, READ, WRITES, Fleet, obstacle
@@ -16,8 +16,6 @@ READS_PER_S = 25
 WAIT_TIMEOUT_S = 120
 QUOTIENTS = "[:find ?q :in $ ?count ?divisor :where [(range ?count) [?n ...]] [(quot ?n ?divisor) ?q]]"
 SEVERAL_CHUNKS = 50_000
-
-T = TypeVar("T")
 
 
 def selected(is_selected: Callable[[str], bool]) -> list[str]:
@@ -201,7 +199,7 @@ def _await_reads(
     return _await(f"{what} of the reads", shares, holds, pause_s=0)
 
 
-def _await(what: str, observe: Callable[[], T], holds: Callable[[T], bool], pause_s: float = 0.3) -> T:
+def _await[T](what: str, observe: Callable[[], T], holds: Callable[[T], bool], pause_s: float = 0.3) -> T:
     deadline = time.monotonic() + WAIT_TIMEOUT_S
     while not holds(seen := observe()):
         assert time.monotonic() < deadline, f"timed out waiting until {what}\n    got {seen}"

@@ -31,7 +31,7 @@ class Case:
     setup: list[Step] | None = None
     """If `steps` only read: the transactions before them. Consecutive cases with the same setup share a database."""
 
-    def shares_with(self, other: "Case") -> bool:
+    def shares_with(self, other: Case) -> bool:
         """Whether this case can run on the database that `other` has left."""
         return self.setup is not None and (self.options, self.setup) == (other.options, other.setup)
 
@@ -129,7 +129,7 @@ def _recorded() -> Iterator[Case]:
             replaced = {plain(number): result for number, result in case.get("annals", {"map": []})["map"]}
             expected = [replaced.get(number, result) for number, result in enumerate(case["expect"], 1)]
             translate = partial(_translate, _as_text if case["id"] in MISTYPED_INPUTS else _argument)
-            steps = [step for step in map(translate, map(edn.fields, case["steps"]), expected) if step]
+            steps = [step for step in map(translate, map(edn.fields, case["steps"]), expected, strict=True) if step]
             options = plain(case.get("options", {"map": []}))
             if any(step["op"] != "transact" for step in steps):
                 schema_on_read = options.get("schema-flexibility") == "read"

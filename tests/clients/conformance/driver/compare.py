@@ -41,7 +41,7 @@ def matches(expected: Form, got: Form, *, in_map: bool = False) -> bool:
 
 def ordered(expected: list[Form], got: list[Form], same: Callable[[Form, Form], bool] = matches) -> bool:
     """Compares two sequences element by element."""
-    return len(expected) == len(got) and all(map(same, expected, got))
+    return len(expected) == len(got) and all(map(same, expected, got, strict=True))
 
 
 def unordered(expected: list[Form], got: list[Form], same: Callable[[Form, Form], bool] = matches) -> bool:

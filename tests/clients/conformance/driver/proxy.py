@@ -70,7 +70,7 @@ class Plan:
     """Whether `retry` ends all further attempts."""
     delays: bool = False
     """Whether the first attempts reach the server only at `Proxy.release`."""
-    calls: list["Call"] = field(default_factory=list)
+    calls: list[Call] = field(default_factory=list)
     """The first attempts."""
     has_failed: bool = False
     retries: int = 0
@@ -80,7 +80,7 @@ class Plan:
 class Call:
     """A stream that the proxy has taken over. Its client and its server no longer see each other's frames."""
 
-    tunnel: "Tunnel"
+    tunnel: Tunnel
     stream: int
     delayed: list[Frame] | None = None
     on_response: Callable[[], object] = lambda: None
@@ -100,9 +100,7 @@ class Tunnel:
         """The streams whose response headers the client has received."""
         self.taken: dict[int, Call] = {}
 
-    async def forward_requests(
-        self, source: asyncio.StreamReader, intercept: Callable[["Tunnel", Frame], None]
-    ) -> None:
+    async def forward_requests(self, source: asyncio.StreamReader, intercept: Callable[[Tunnel, Frame], None]) -> None:
         """Passes on the frames of the client, and offers its data to `intercept`."""
         self.server.write(await source.readexactly(PREFACE_BYTES))
         async for frame in _frames(source):
