@@ -1,21 +1,18 @@
 """Fills the application's classes from rows and pulled maps. It uses Pydantic only through the classes it is given."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import sys
+from annotationlib import Format
 from collections import abc
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum
 from functools import cached_property, lru_cache
-from types import NoneType, SimpleNamespace, UnionType
-from typing import Annotated, Any, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints, overload
+from types import NoneType, SimpleNamespace
+from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin, get_type_hints, overload
 
 from annalsdb._patterns import is_pull
 from annalsdb._values import Edn
-
-T = TypeVar("T")
 
 _COLLECTIONS: dict[Any, Callable[[Iterable[Any]], Any]] = {
     **dict.fromkeys((list, abc.Iterable, abc.Collection, abc.Sequence, abc.MutableSequence), list),
@@ -58,10 +55,10 @@ class _Type(NamedTuple):
 
 
 @overload
-def into(factory: Callable[..., T], entity: Mapping[str, Any]) -> T: ...
+def into[T](factory: Callable[..., T], entity: Mapping[str, Any]) -> T: ...
 @overload
-def into(factory: Callable[..., T], entity: Mapping[str, Any] | None) -> T | None: ...
-def into(factory: Callable[..., T], entity: Mapping[str, Any] | None) -> T | None:
+def into[T](factory: Callable[..., T], entity: Mapping[str, Any] | None) -> T | None: ...
+def into[T](factory: Callable[..., T], entity: Mapping[str, Any] | None) -> T | None:
     """Returns the result of `pull` as an instance of a class, as `Rows.into` does for a pull in a query."""
     instance: T | None = model_of(factory).from_entity(entity)
     return instance
@@ -229,7 +226,7 @@ def _has_maps(value: Any) -> bool:
 
 
 def _members(annotation: Any) -> list[Any]:
-    if get_origin(annotation) in (Union, UnionType):
+    if get_origin(annotation) is Union:
         return [member for argument in get_args(annotation) for member in _members(argument)]
     if get_origin(annotation) is Annotated:
         return _members(get_args(annotation)[0])
@@ -261,8 +258,8 @@ def _pydantic_fields(model: Any) -> list[_Field]:
 
 def _parameters(factory: Any) -> list[_Field]:
     try:
-        parameters = inspect.signature(factory).parameters.values()
-    except (NameError, TypeError, ValueError):
+        parameters = inspect.signature(factory, annotation_format=Format.FORWARDREF).parameters.values()
+    except TypeError, ValueError:
         return []
     if any(each.kind is each.VAR_KEYWORD for each in parameters):
         return []
