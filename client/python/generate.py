@@ -16,11 +16,8 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 POOL = DescriptorPool()
 '''
-# protoc makes its output reject any runtime older than itself, although the output only uses the builder API of
-# protobuf 3.20. `check full` tests the oldest runtime that pyproject.toml allows.
+# The output of protoc rejects an older runtime. `check full` tests the oldest one that pyproject.toml allows.
 EDITS = {
-    r"from google.protobuf import runtime_version .*\n": "",
-    r"_runtime_version.ValidateProtobufRuntimeVersion\([^)]*\)\n": "",
     r"from google.protobuf import descriptor_pool .*\n": "from annalsdb._proto import POOL as _POOL\n",
     r"_descriptor_pool.Default\(\)": "_POOL",
     r"from annals.v1 import": "from annalsdb._proto import",

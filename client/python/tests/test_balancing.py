@@ -7,7 +7,6 @@ import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from importlib.metadata import version
 from typing import Any
 
 import grpc
@@ -151,6 +150,5 @@ def test_an_endpoint_can_have_the_scheme_of_grpc(annals_server: DevServer) -> No
             annals_server.connect(endpoints=wrong)
 
 
-@pytest.mark.skipif(version("grpcio").startswith("1.49."), reason="the fork handler of this gRPC can hang or crash")
 def test_probes_end_before_a_fork(annals_server: DevServer, annals_db: annalsdb.Database) -> None:
     subprocess.run([sys.executable, "-c", FORK, annals_server.profile, annals_db.name], check=True, timeout=120)

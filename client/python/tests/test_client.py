@@ -5,7 +5,7 @@ import pickle
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from uuid import uuid4
 
@@ -78,7 +78,7 @@ def test_equal_sets_are_encoded_alike():
 @pytest.mark.parametrize("first", [-62135596800000, -1000, 1700000000123, 253402300799999 - 299 * 7654321])
 def test_long_columns_of_instants_are_exact(first):
     millis = [first + n * 7654321 for n in range(300)]
-    epoch = datetime(1970, 1, 1, tzinfo=timezone.utc)
+    epoch = datetime(1970, 1, 1, tzinfo=UTC)
     assert column(Column(instants={"millis": millis})) == [epoch + timedelta(milliseconds=m) for m in millis]
 
 
@@ -189,7 +189,7 @@ def test_an_untrusted_server_is_reported_as_such(annals_server):
 
 def test_arrow_has_the_same_values_as_rows(annals_db):
     pytest.importorskip("polars")
-    now = datetime(2026, 1, 2, tzinfo=timezone.utc)
+    now = datetime(2026, 1, 2, tzinfo=UTC)
     row = {"s": "é", "n": 2**60, "f": 1.5, "b": True, "d": Decimal("1.50"), "i": now, "u": uuid4(), "y": b"\xff"}
     annals_db.transact([attribute(f"p/{name}", type(value)) for name, value in row.items()])
     find = " ".join(f"?{name}" for name in row)

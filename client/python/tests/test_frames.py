@@ -1,6 +1,6 @@
 """Every value type gives a usable column in Arrow, pandas and Polars, also with nulls."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from uuid import UUID
 
@@ -19,7 +19,7 @@ VALUES = {
     "keyword": [kw("a/a"), kw("a/b")],
     "symbol": [Symbol("a"), Symbol("b")],
     "uri": [Uri("a:a"), Uri("a:b")],
-    "instant": [datetime(year, 1, 2, tzinfo=timezone.utc) for year in (1500, 2026)],
+    "instant": [datetime(year, 1, 2, tzinfo=UTC) for year in (1500, 2026)],
     "uuid": [UUID(int=0), UUID(int=2**127)],
     "bytes": [b"a", b"b"],
     "bigdec": [Decimal("1.5"), Decimal("10.25")],

@@ -10,7 +10,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from importlib.metadata import version
 
 import pytest
 
@@ -199,7 +198,6 @@ def test_closing_the_client_leaves_no_task_of_a_stream(reader, monkeypatch):
     reader.run(check)
 
 
-@pytest.mark.skipif(version("grpcio").startswith("1.49."), reason="the fork handler of this gRPC can hang or crash")
 def test_streams_end_before_a_fork(annals_server, annals_db):
     subprocess.run([sys.executable, "-c", FORK, annals_server.profile, annals_db.name], check=True, timeout=60)
 

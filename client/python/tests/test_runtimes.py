@@ -4,7 +4,6 @@ import asyncio
 import subprocess
 import sys
 from datetime import timedelta
-from importlib.metadata import version
 
 import pytest
 
@@ -140,6 +139,5 @@ def test_another_client_reads_at_a_token(annals_server, annals_db, level):
         assert db.speculate([])[1].read_token == ""
 
 
-@pytest.mark.skipif(version("grpcio").startswith("1.49."), reason="the fork handler of this gRPC can hang or crash")
 def test_a_forked_child_does_not_wait_for_the_threads_of_its_parent(annals_server, annals_db):
     subprocess.run([sys.executable, "-c", FORK, annals_server.profile, annals_db.name], check=True, timeout=60)

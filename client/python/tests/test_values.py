@@ -1,6 +1,6 @@
 """Python values as inputs, and empty results."""
 
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
 from uuid import UUID
@@ -10,7 +10,7 @@ import pytest
 import annalsdb
 from annalsdb import BigInt, Symbol, Uri, attribute, kw
 
-MIDNIGHT = datetime(2026, 1, 2, tzinfo=timezone.utc)
+MIDNIGHT = datetime(2026, 1, 2, tzinfo=UTC)
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -29,7 +29,7 @@ ANN = ("p/name", "Ann")
 
 @pytest.fixture
 def connect(annals_server, annals_db):
-    born = datetime(2024, 1, 1, tzinfo=timezone.utc)
+    born = datetime(2024, 1, 1, tzinfo=UTC)
     name, tags = attribute("p/name", str, unique="identity"), attribute("p/tags", int, many=True)
     annals_db.declare([name, tags, attribute("p/born", datetime)])
     annals_db.transact([{"p/name": "Ann", "p/born": born, "p/tags": list(range(1001))}])

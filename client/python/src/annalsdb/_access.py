@@ -6,14 +6,13 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
 from inspect import isawaitable
-from typing import TypeAlias
 
 from annalsdb import _decode
 from annalsdb._errors import Forbidden, Incorrect
 from annalsdb._proto import access_pb2
 from annalsdb._values import Edn
 
-KeySource: TypeAlias = str | Callable[[], str | Awaitable[str]]
+type KeySource = str | Callable[[], str | Awaitable[str]]
 
 
 class AccessKey:

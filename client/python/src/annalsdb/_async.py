@@ -17,7 +17,7 @@ from collections.abc import (
 )
 from contextlib import aclosing
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, cast
 from uuid import UUID
 
 import grpc
@@ -48,8 +48,6 @@ if TYPE_CHECKING:
     import polars
     import pyarrow
 
-T = TypeVar("T")
-U = TypeVar("U")
 
 _END_OF_STREAM = grpc.aio.EOF
 # Closing a client with more calls than this waits for the given events and time per call.
@@ -241,7 +239,7 @@ class AsyncDatabase(AsyncView, Generic[F]):
         """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
         return AsyncDatabase(self._pool, self._source.with_level(level))
 
-    def typed(self, schema: type[Schema[U]]) -> AsyncDatabase[U]:
+    def typed[U](self, schema: type[Schema[U]]) -> AsyncDatabase[U]:
         """Returns a handle whose transactions a type checker checks against the `Schema` of `annals schema types`."""
         return AsyncDatabase(self._pool, self._source)
 
@@ -254,7 +252,9 @@ class AsyncDatabase(AsyncView, Generic[F]):
         for forms in declarations(definitions):
             await self.transact(forms, timeout=timeout)
 
-    async def run_transaction(self, function: Callable[[AsyncTx[F]], Awaitable[T]], timeout: float | None = None) -> T:
+    async def run_transaction[T](
+        self, function: Callable[[AsyncTx[F]], Awaitable[T]], timeout: float | None = None
+    ) -> T:
         """Runs `function` as a serializable transaction, and returns its result.
 
         After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
@@ -326,7 +326,7 @@ class AsyncDatabase(AsyncView, Generic[F]):
         """
         return AsyncLiveSession(self._pool, Session(self._source, min_interval, on_state))
 
-    def follow(self, after_t: int | None = None) -> AsyncGenerator[Transaction, None]:
+    def follow(self, after_t: int | None = None) -> AsyncGenerator[Transaction]:
         """Yields every transaction after `after_t` and waits for more, resuming after a failure without gap or repeat.
 
         Without `after_t`, it starts at the current basis when the iteration begins.
@@ -377,7 +377,7 @@ class AsyncTx(_AsyncTxView, Generic[F]):
         return _run(self._pool, self._source.preview(self._state, timeout))
 
 
-class AsyncRows(Generic[T]):
+class AsyncRows[T]:
     """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
 
     def __init__(self, pool: Pool, read: Reader, shape: Shape[T]) -> None:
@@ -417,7 +417,7 @@ class AsyncRows(Generic[T]):
         """Returns the rows as dictionaries, keyed by `:keys` or by the variables of `:find` without their `?`."""
         return AsyncRows(self._pool, self._read, _results.dicts)
 
-    def into(self, factory: Callable[..., U]) -> AsyncRows[U]:
+    def into[U](self, factory: Callable[..., U]) -> AsyncRows[U]:
         """Returns the rows as instances of a class, such as a dataclass or a Pydantic model.
 
         A column, or a key of the only pull, fills the field with its name, ignoring namespace, case and punctuation.
@@ -469,20 +469,20 @@ async def _drain_cancellations(calls: int) -> None:
         await asyncio.sleep(0)
 
 
-async def _run(pool: Pool, call: Call[T]) -> T:
+async def _run[T](pool: Pool, call: Call[T]) -> T:
     (result,) = await _collect(pool, call)
     return result
 
 
-async def _collect(pool: Pool, call: Call[T]) -> list[T]:
+async def _collect[T](pool: Pool, call: Call[T]) -> list[T]:
     return [result async for result in _drive(pool, call)]
 
 
-def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
+def _drive[T](pool: Pool, call: Call[T]) -> AsyncGenerator[T]:
     return _read_in_transaction(pool, call) if isinstance(call, TxRead) else _results_of(pool, call)
 
 
-async def _read_in_transaction(pool: Pool, call: TxRead[T]) -> AsyncGenerator[T, None]:
+async def _read_in_transaction[T](pool: Pool, call: TxRead[T]) -> AsyncGenerator[T]:
     async with call.state.read_lock:
         with call.state.reading():
             results = [result async for result in _results_of(pool, call)]
@@ -490,7 +490,7 @@ async def _read_in_transaction(pool: Pool, call: TxRead[T]) -> AsyncGenerator[T,
         yield result
 
 
-async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
+async def _results_of[T](pool: Pool, call: Call[T]) -> AsyncGenerator[T]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:

@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from google.protobuf.empty_pb2 import Empty
@@ -22,7 +22,6 @@ from annalsdb._results import Batch, Report
 from annalsdb._values import TxData
 from annalsdb._warnings import WarningCollector
 
-T = TypeVar("T")
 Note = Callable[[bytes, int], None]
 """Records an incarnation and a `t` that the client has seen."""
 Committed = Callable[[TransactionReport, Any], Report]
@@ -71,7 +70,7 @@ PROBE = Empty()
 """The request of a health check."""
 
 
-class Call(ABC, Generic[T]):
+class Call[T](ABC):
     """An operation that produces results of type `T` until it is `done`. Its request is always safe to send again."""
 
     method: Method
@@ -98,7 +97,7 @@ class Call(ABC, Generic[T]):
     def accept(self, response: Any) -> list[T]:
         """Returns the results in a response."""
 
-    def whole(self) -> "Call[T]":
+    def whole(self) -> Call[T]:
         """Returns this call for a caller that reads all of its results at once."""
         return self
 
@@ -110,22 +109,22 @@ class Call(ABC, Generic[T]):
         """Returns true if the error does not count as a failure."""
         return False
 
-    def disconnected(self, error: AnnalsError, is_sent: bool) -> None:
+    def disconnected(self, error: AnnalsError, is_sent: bool) -> None:  # noqa: B027
         """Is called for every attempt that fails. `is_sent` is false if it has certainly applied nothing."""
 
     def final(self, error: AnnalsError) -> AnnalsError:
         """Returns the error that the caller sees."""
         return error
 
-    def cancelled(self, cancellation: BaseException) -> None:
+    def cancelled(self, cancellation: BaseException) -> None:  # noqa: B027
         """Is called with the exception that cancels this call."""
 
-    def noting(self, note: Note) -> "Call[T]":
+    def noting(self, note: Note) -> Call[T]:
         """Sets `note`, and returns this call."""
         self.note = note
         return self
 
-    def reading(self, database: str) -> "Call[T]":
+    def reading(self, database: str) -> Call[T]:
         """Sets `database`, and returns this call."""
         self.database = database
         return self
@@ -147,7 +146,7 @@ class Call(ABC, Generic[T]):
             raise
 
 
-class Unary(Call[T]):
+class Unary[T](Call[T]):
     """One request and one result."""
 
     def __init__(self, method: Method, request: Any, timeout: float | None, finish: Callable[[Any], T]) -> None:
@@ -267,7 +266,7 @@ class Read(Call[Batch]):
         self._request, self._inner, self._note, self._warnings = request, inner, note, warnings
         self._header: ResultHeader | None = None
 
-    def whole(self) -> "Read":
+    def whole(self) -> Read:
         """Streams from the start, which is the fastest way to get a large result. The caller must read it all."""
         self.method = READ_WHOLE
         return self

@@ -61,7 +61,7 @@ class Connection:
     next_probe_at: float
     multiplexer: Multiplexer
     traffic: Traffic = field(default_factory=Traffic)
-    leases: set["Lease"] = field(default_factory=set)
+    leases: set[Lease] = field(default_factory=set)
     stubs: dict[Method, Any] = field(default_factory=dict)
     changes: ServerChanges = field(default_factory=ServerChanges)
     probe: Any = None

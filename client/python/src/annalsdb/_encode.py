@@ -3,10 +3,10 @@
 import math
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import contextmanager
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from uuid import UUID
 
 from annalsdb import _frames
@@ -16,9 +16,7 @@ from annalsdb._proto.common_pb2 import EntityRef, TimePoint, TransactionData
 from annalsdb._proto.value_pb2 import Value, ValueList, ValueMap
 from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri
 
-N = TypeVar("N", bound=int | None)
-
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)
 # Protobuf parsers stop at 100 nested messages, and a level takes two.
 NESTING_MAX = 40
@@ -136,7 +134,7 @@ def time_point(point: int | date) -> TimePoint:
         return TimePoint(t_or_tx=point)
 
 
-def unsigned(name: str, number: N) -> N:
+def unsigned[N: int | None](name: str, number: N) -> N:
     """Returns an argument that must be absent or fit an unsigned field."""
     if isinstance(number, int) and not 0 <= number < 2**64:
         raise InvalidValue("INVALID_ARGUMENT", f"{name} is negative or too large")

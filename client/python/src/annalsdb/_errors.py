@@ -54,7 +54,6 @@ class AnnalsError(Exception):
         super().__init__(code, message)
         self.code, self.message, self.hint, self.position = code, message, hint, position
         self.details = dict(details or {})
-        # Tracebacks show these from Python 3.11 on.
         self.__notes__ = [note for note in (self.where(), hint and f"hint: {hint}") if note]
 
     def __str__(self) -> str:
@@ -244,5 +243,5 @@ def _text_of(request: Any, path: str) -> str | None:
         for part in re.findall(r"\w+", "data" if path == "tx_data" else path):
             request = request[int(part)] if part.isdigit() else getattr(request, part)
         return request if isinstance(request, str) else str(request.edn) or None
-    except (AttributeError, IndexError):
+    except AttributeError, IndexError:
         return None

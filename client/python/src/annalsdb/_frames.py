@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 
@@ -28,7 +28,7 @@ def rows(frame: Any) -> Iterator[list[Any]]:
     else:
         columns = [column.to_pylist() for column in frame.columns]
     for row in zip(*columns, strict=True):
-        yield [x.replace(tzinfo=timezone.utc) if isinstance(x, datetime) and not x.tzinfo else x for x in row]
+        yield [x.replace(tzinfo=UTC) if isinstance(x, datetime) and not x.tzinfo else x for x in row]
 
 
 def entities(frame: Any) -> Iterator[dict[str, Any]]:

@@ -5,16 +5,16 @@ import re
 import threading
 import time
 from datetime import timedelta
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from annalsdb._errors import Incorrect, InvalidType
 from annalsdb._outcomes import UnknownIds
 from annalsdb._runtimes import watch_forks
 
-ReadLevel: TypeAlias = Literal["session", "linearizable"] | timedelta
+ReadLevel = Literal["session", "linearizable"] | timedelta
 """How fresh a read must be. A `timedelta` is a maximum staleness. Every level includes the client's own writes."""
 
-Basis: TypeAlias = tuple[bytes, int]
+type Basis = tuple[bytes, int]
 """An incarnation and a `t`."""
 
 # No database has this incarnation, so a peer server that still knows the name catches up before it reads.

@@ -1,13 +1,11 @@
 """Live sessions of the blocking client. `_live_async.py` is its twin."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, cast
 
 import grpc
 
@@ -25,8 +23,6 @@ from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning
-
-T = TypeVar("T")
 
 # A session takes three threads, and gRPC wakes one of them ten times per second. A thousand stall the interpreter.
 _MAX_UNSHARED_SESSIONS = 32
@@ -118,7 +114,7 @@ class LiveSession(Generic[F]):
         return requests()
 
 
-class Subscription(Generic[T]):
+class Subscription[T]:
     """The snapshots of a query, a pull or a scope, for one consumer. Changes that it has not read yet are coalesced.
 
     Iterate over it or call `next`. Leaving the loop closes the subscription, and closing it ends the loop.
@@ -163,7 +159,7 @@ class Subscription(Generic[T]):
         self._session.unsubscribe(self._entry)
 
 
-class Driver(Generic[T]):
+class Driver[T]:
     """Drives an endless call. It replaces a stream that fails, ends or stays silent."""
 
     def __init__(self, pool: Pool, call: Call[T]) -> None:
@@ -172,7 +168,7 @@ class Driver(Generic[T]):
         self._sent: Any = None
         self._waiting_since: float | None = None
 
-    def results(self) -> Generator[T, None, None]:
+    def results(self) -> Generator[T]:
         """Yields the results of the call until `stop`."""
         while not self._stopped.is_set():
             sent = self._sent = self._attempts.start_endless(self._attempts.access_key())
@@ -238,7 +234,7 @@ def subscribe(
     return subscription
 
 
-def _wait(session: Session, poll: Callable[[], T | None], signal: threading.Event, timeout: float | None) -> T:
+def _wait[T](session: Session, poll: Callable[[], T | None], signal: threading.Event, timeout: float | None) -> T:
     deadline = None if timeout is None else time.monotonic() + min(timeout, MAX_TIMEOUT_SECONDS)
     while (result := poll()) is None:
         if not signal.wait(None if deadline is None else deadline - time.monotonic()):

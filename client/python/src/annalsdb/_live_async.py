@@ -1,12 +1,10 @@
 """Live sessions of the asyncio client. `_live.py` is its twin."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from contextlib import suppress
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, cast
 
 import grpc
 
@@ -22,8 +20,6 @@ from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning
-
-T = TypeVar("T")
 
 
 class AsyncLiveSession(Generic[F]):
@@ -116,7 +112,7 @@ class AsyncLiveSession(Generic[F]):
         return requests()
 
 
-class AsyncSubscription(Generic[T]):
+class AsyncSubscription[T]:
     """The snapshots of a query, a pull or a scope, for one consumer. Changes that it has not read yet are coalesced.
 
     Iterate over it or call `next`. Leaving the loop closes the subscription, and closing it ends the loop.
@@ -163,7 +159,7 @@ class AsyncSubscription(Generic[T]):
         self._session.unsubscribe(self._entry)
 
 
-async def drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
+async def drive[T](pool: Pool, call: Call[T]) -> AsyncGenerator[T]:
     """Yields the results of an endless call. It replaces a stream that fails, ends or stays silent."""
     attempts = Attempts(pool, call)
     while not call.done:
@@ -177,7 +173,7 @@ async def drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
                     yield result
         except grpc.RpcError as error:
             failure = statuses[0] if statuses else error
-        except asyncio.TimeoutError:
+        except TimeoutError:
             failure = TimeoutError()
         except asyncio.CancelledError:
             if not attempts.explains_cancellation():
@@ -188,7 +184,7 @@ async def drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
             await asyncio.sleep(attempts.failed(failure))
 
 
-async def _wait(session: Session, poll: Callable[[], T | None], signal: asyncio.Event, timeout: float | None) -> T:
+async def _wait[T](session: Session, poll: Callable[[], T | None], signal: asyncio.Event, timeout: float | None) -> T:
     deadline = None if timeout is None else time.monotonic() + timeout
     while (result := poll()) is None:
         if not await _is_set(signal, None if deadline is None else deadline - time.monotonic()):

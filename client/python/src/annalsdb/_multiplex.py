@@ -12,7 +12,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import grpc
 
@@ -65,7 +65,7 @@ class ReadError(grpc.RpcError):
         return (("grpc-status-details-bin", self._status),) if self._status else ()
 
 
-Outcome: TypeAlias = bytes | ReadError | None
+type Outcome = bytes | ReadError | None
 """A response, an error, or `None` for a read that must be sent separately."""
 
 

@@ -3,8 +3,6 @@
 The context identifies them, so tasks that the function starts are covered, and other users of the client are not.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
 from collections.abc import Callable, Iterator

@@ -281,8 +281,8 @@ class Attempts:
 
     def explains_cancellation(self) -> bool:
         """Returns whether a `CancelledError` comes from closing a silent connection, and not from the task's owner."""
-        is_requested = getattr(asyncio.current_task(), "cancelling", None)  # From Python 3.11 on.
-        return self._lease.abandoned and not (is_requested and is_requested())
+        task = asyncio.current_task()
+        return self._lease.abandoned and not (task and task.cancelling())
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""

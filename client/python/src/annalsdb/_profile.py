@@ -3,11 +3,11 @@
 import os
 import re
 import ssl
-import sys
+import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 
@@ -15,12 +15,7 @@ from annalsdb._access import AccessKey, KeySource
 from annalsdb._errors import AnnalsError, Incorrect, NotFound
 from annalsdb._pem import Pem, is_text, shown
 
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib
-
-FilePath: TypeAlias = str | os.PathLike[str]
+type FilePath = str | os.PathLike[str]
 
 _DEFAULT = Path(".annals/profile.toml")
 _FILES = ("ca", "cert", "key")

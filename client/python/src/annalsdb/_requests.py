@@ -1,12 +1,10 @@
 """Builds the call for each operation. The synchronous and the asynchronous client differ only in how they drive it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date
-from typing import Any, Literal, TypeAlias, TypeVar
+from typing import Any, Literal
 from uuid import UUID
 
 from annalsdb import _calls, _decode, _encode, _results
@@ -22,9 +20,8 @@ from annalsdb._serializable import Commit, TxRead, TxState
 from annalsdb._values import Edn, Entity, Keyword, Query, TxData
 from annalsdb._warnings import WarningCollector, WarningPolicy
 
-T = TypeVar("T")
-Index: TypeAlias = Literal["eavt", "aevt", "avet", "vaet"]
-Point: TypeAlias = int | date
+type Index = Literal["eavt", "aevt", "avet", "vaet"]
+type Point = int | date
 
 ROW_FORMAT = 3
 _OPTIONS = common_pb2.StreamOptions(row_format=ROW_FORMAT, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
@@ -289,7 +286,7 @@ class Source:
         read.text = request.pattern if method is _calls.PULL else "[*]"
         return self._recorded(read, request.database)
 
-    def _recorded(self, read: Call[T], *values: common_pb2.DatabaseValue) -> Call[T]:
+    def _recorded[T](self, read: Call[T], *values: common_pb2.DatabaseValue) -> Call[T]:
         read.note, read.database = self.note, self.name
         return TxRead(read, self.tx, self.tx.writes[: self.write_count], values) if self.tx else read
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from annalsdb import _decode
 from annalsdb._freshness import format_token
@@ -13,8 +13,6 @@ from annalsdb._proto import common_pb2 as pb
 from annalsdb._proto.value_pb2 import Chunk
 from annalsdb._values import Keyword
 from annalsdb._warnings import AnnalsWarning
-
-T = TypeVar("T")
 
 NO_DEFAULT: Any = object()
 
@@ -78,7 +76,7 @@ class Batch(NamedTuple):
     chunk: Chunk
 
 
-Shape: TypeAlias = Callable[[Batch], Iterable[T]]
+type Shape[T] = Callable[[Batch], Iterable[T]]
 
 
 def column_names(header: pb.ResultHeader) -> list[str]:
@@ -106,7 +104,7 @@ def dicts(batch: Batch) -> Iterable[dict[str, Any]]:
     return (dict(zip(names, row, strict=True)) for row in tuples(batch))
 
 
-def objects(factory: Callable[..., T]) -> Shape[T]:
+def objects[T](factory: Callable[..., T]) -> Shape[T]:
     """The result of calling `factory` with the columns, or the keys of the only pull, as keyword arguments."""
     model = model_of(factory)
 
@@ -119,12 +117,12 @@ def objects(factory: Callable[..., T]) -> Shape[T]:
     return shape
 
 
-def named(make: Callable[[Iterable[Any]], T]) -> Shape[T]:
+def named[T](make: Callable[[Iterable[Any]], T]) -> Shape[T]:
     """A named tuple per row."""
     return lambda batch: map(make, tuples(batch))
 
 
-def only(rows: list[T], default: T) -> T:
+def only[T](rows: list[T], default: T) -> T:
     """Returns the single row of a result."""
     if not rows and default is not NO_DEFAULT:
         return default

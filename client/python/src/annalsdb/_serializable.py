@@ -5,7 +5,7 @@ import time
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from inspect import isasyncgen, isawaitable, iscoroutine, isgenerator
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from annalsdb import _calls, _encode
@@ -18,8 +18,6 @@ from annalsdb._proto.transact_pb2 import TransactRequest
 from annalsdb._results import Report
 from annalsdb._values import TxData
 
-T = TypeVar("T")
-
 _DEFAULT_TIMEOUT_S = 60
 _MAX_BACKOFF_MS = 50
 _POLL_S = 0.005
@@ -28,7 +26,7 @@ _POLL_S = 0.005
 class Buffered:
     """The result of `AsyncTx.transact`, which may be awaited or ignored."""
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         yield from ()
 
 
@@ -115,7 +113,7 @@ class Retries:
         self._deadline, self._backoff_ms = time.monotonic() + timeout, 1
         self._has_nested_commits = False
 
-    def __enter__(self) -> "Retries":
+    def __enter__(self) -> Retries:
         return self
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
@@ -141,7 +139,7 @@ class Retries:
         yield pause
 
 
-class TxRead(_calls.Call[T]):
+class TxRead[T](_calls.Call[T]):
     """Holds back the results of a read until its token arrives. A stream that breaks starts over."""
 
     def __init__(

@@ -1,14 +1,12 @@
 """A live session as a state machine without I/O. `_live.py` and `_live_async.py` drive it and wait on its signals."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import count
-from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
+from typing import Any, Literal, NamedTuple, Protocol
 from uuid import UUID
 
 from annalsdb import _calls, _encode
@@ -22,7 +20,7 @@ from annalsdb._snapshots import EntitySet, RowList
 from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import WarningCollector
 
-ConnectionState: TypeAlias = Literal["connecting", "connected", "reconnecting", "closed"]
+ConnectionState = Literal["connecting", "connected", "reconnecting", "closed"]
 
 MAX_IN_FLIGHT = 256
 # All transactions in flight must fit into the first request of the next stream.

@@ -4,8 +4,6 @@ A result is immutable and consists of small parts, which its successor shares un
 prepared aside and then published at once, and comparing two results skips everything that they share.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
@@ -13,15 +11,13 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import cached_property
 from itertools import accumulate, chain, islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from annalsdb import _results
 from annalsdb._errors import AnnalsError, Fault
 from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._proto.live_pb2 import LiveChange
 from annalsdb._values import Keyword, Tagged
-
-T = TypeVar("T")
 
 _BLOCK_ROWS = 256
 # A prime, so that regularly spaced entity ids spread evenly.
@@ -181,12 +177,12 @@ def _by_entity(chunk: Any) -> dict[int, list[Fact]]:
     return facts
 
 
-def _difference(before: Sequence[T], after: Sequence[T]) -> tuple[list[T], list[T]]:
+def _difference[T](before: Sequence[T], after: Sequence[T]) -> tuple[list[T], list[T]]:
     """Returns what was removed and what was added. Comparing by `id` first spares most rows the slow comparison."""
     return _unshared(*_unshared(before, after, id), _identity)
 
 
-def _unshared(left: Sequence[T], right: Sequence[T], key: Callable[[T], Hashable]) -> tuple[list[T], list[T]]:
+def _unshared[T](left: Sequence[T], right: Sequence[T], key: Callable[[T], Hashable]) -> tuple[list[T], list[T]]:
     """Returns both multisets without their intersection."""
     if not (left and right):
         return list(left), list(right)
@@ -194,7 +190,7 @@ def _unshared(left: Sequence[T], right: Sequence[T], key: Callable[[T], Hashable
     return _without(left, left_keys, Counter(right_keys)), _without(right, right_keys, Counter(left_keys))
 
 
-def _without(items: Sequence[T], keys: list[Hashable], others: Counter[Hashable]) -> list[T]:
+def _without[T](items: Sequence[T], keys: list[Hashable], others: Counter[Hashable]) -> list[T]:
     kept = []
     for item, key in zip(items, keys, strict=True):
         if others[key]:

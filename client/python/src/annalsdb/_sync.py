@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, cast
 from uuid import UUID
 
 import grpc
@@ -37,9 +37,6 @@ if TYPE_CHECKING:
     import pandas
     import polars
     import pyarrow
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 def connect(
@@ -232,7 +229,7 @@ class Database(View, Generic[F]):
         """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
         return Database(self._pool, self._source.with_level(level))
 
-    def typed(self, schema: type[Schema[U]]) -> Database[U]:
+    def typed[U](self, schema: type[Schema[U]]) -> Database[U]:
         """Returns a handle whose transactions a type checker checks against the `Schema` of `annals schema types`."""
         return Database(self._pool, self._source)
 
@@ -245,7 +242,7 @@ class Database(View, Generic[F]):
         for forms in declarations(definitions):
             self.transact(forms, timeout=timeout)
 
-    def run_transaction(self, function: Callable[[Tx[F]], T], timeout: float | None = None) -> T:
+    def run_transaction[T](self, function: Callable[[Tx[F]], T], timeout: float | None = None) -> T:
         """Runs `function` as a serializable transaction, and returns its result.
 
         After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
@@ -332,7 +329,7 @@ class Database(View, Generic[F]):
         """
         return LiveSession(self._pool, Session(self._source, min_interval, on_state))
 
-    def follow(self, after_t: int | None = None) -> Generator[Transaction, None, None]:
+    def follow(self, after_t: int | None = None) -> Generator[Transaction]:
         """Yields every transaction after `after_t` and waits for more, resuming after a failure without gap or repeat.
 
         Without `after_t`, it starts at the current basis when the iteration begins.
@@ -365,7 +362,7 @@ class Tx(View, Generic[F]):
         return _run(self._pool, self._source.preview(self._state, timeout))
 
 
-class Rows(Generic[T]):
+class Rows[T]:
     """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
 
     def __init__(self, pool: Pool, read: Reader, shape: Shape[T]) -> None:
@@ -403,7 +400,7 @@ class Rows(Generic[T]):
         """Returns the rows as dictionaries, keyed by `:keys` or by the variables of `:find` without their `?`."""
         return Rows(self._pool, self._read, _results.dicts)
 
-    def into(self, factory: Callable[..., U]) -> Rows[U]:
+    def into[U](self, factory: Callable[..., U]) -> Rows[U]:
         """Returns the rows as instances of a class, such as a dataclass or a Pydantic model.
 
         A column, or a key of the only pull, fills the field with its name, ignoring namespace, case and punctuation.
@@ -435,22 +432,22 @@ def _commit(pool: Pool, call: Call[Report]) -> Report:
         return record(_run(pool, call))
 
 
-def _run(pool: Pool, call: Call[T]) -> T:
+def _run[T](pool: Pool, call: Call[T]) -> T:
     (result,) = _drive(pool, call)
     return result
 
 
-def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
+def _drive[T](pool: Pool, call: Call[T]) -> Generator[T]:
     return _read_in_transaction(pool, call) if isinstance(call, TxRead) else _results_of(pool, call)
 
 
-def _read_in_transaction(pool: Pool, call: TxRead[T]) -> Generator[T, None, None]:
+def _read_in_transaction[T](pool: Pool, call: TxRead[T]) -> Generator[T]:
     with call.state.read_lock, call.state.reading():
         results = list(_results_of(pool, call))
     yield from results
 
 
-def _results_of(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
+def _results_of[T](pool: Pool, call: Call[T]) -> Generator[T]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:

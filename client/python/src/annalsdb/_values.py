@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 
 class _Text(str):
@@ -73,11 +73,11 @@ def kw(name: str) -> Keyword:
     return Keyword(name)
 
 
-Entity: TypeAlias = int | str | tuple[str, Any] | Mapping[str, Any] | Edn
+Entity = int | str | tuple[str, Any] | Mapping[str, Any] | Edn
 """An id, an ident, a lookup ref `(attribute, value)` or a map with `db/id`. In a transaction a `str` is a tempid."""
 
-Query: TypeAlias = str | list[Any] | Mapping[str, Any]
+type Query = str | list[Any] | Mapping[str, Any]
 """A query as EDN text, or as data with `kw` and `Symbol`, in which a tuple that starts with a symbol is a call."""
 
-TxData: TypeAlias = Iterable[Mapping[str, Any] | Sequence[Any] | Edn] | Edn | Frame
+TxData = Iterable[Mapping[str, Any] | Sequence[Any] | Edn] | Edn | Frame
 """A transaction: entity maps and operations such as `add(...)`, or a data frame whose columns are attributes."""

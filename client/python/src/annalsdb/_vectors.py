@@ -17,7 +17,7 @@ def vector(values: Iterable[SupportsFloat]) -> bytes:
     numbers = _numbers(values)
     try:
         data = struct.pack(f"<{len(numbers)}f", *numbers)
-    except (OverflowError, struct.error):
+    except OverflowError, struct.error:
         raise ValueError("an element of the vector is too large for float32") from None
     _check(numbers)
     return data

@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from annalsdb._errors import Incorrect, Position, marked_line, position_of
 from annalsdb._proto.common_pb2 import ResultHeader
@@ -40,7 +40,7 @@ class AnnalsWarning:
         return marked_line(self.position)
 
 
-WarningHandler: TypeAlias = Callable[[AnnalsWarning], object]
+type WarningHandler = Callable[[AnnalsWarning], object]
 
 
 class WarningPolicy:

@@ -1,7 +1,5 @@
 """A disposable server for tests. With pytest, use the fixtures of `annalsdb.pytest_plugin`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile
