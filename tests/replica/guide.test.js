@@ -84,7 +84,7 @@ test("the other examples type-check and run", async () => {
   await writeFile(join(web, "more.html"), '<script type="module" src="/more.ts"></script>');
   await writeFile(join(web, "all.tsx"), blocks("tsx").join("\n"));
   const options = "--strict --noEmit --module preserve --target es2022 --jsx react-jsx --types vite/client";
-  run(`npm install typescript@5 @types/react @types/react-dom && npx tsc ${options} all.tsx more.ts`, web);
+  run(`npm install typescript@7 @types/react @types/react-dom && npx tsc ${options} all.tsx more.ts`, web);
   const browser = await launch("examples");
   after(() => browser.close());
   const page = await browser.open(`http://localhost:${pagePort}/more.html`);

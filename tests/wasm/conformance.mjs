@@ -1,12 +1,11 @@
 // Runs the case files in the module that src/lib.rs defines: node conformance.mjs MODULE [PREFIX]
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 
 import { distantIds } from "./distant-ids.mjs";
 
 const [modulePath, prefix = ""] = process.argv.slice(2);
-const root = fileURLToPath(new URL("../..", import.meta.url));
+const root = join(import.meta.dirname, "../..");
 const conformance = join(root, "tests/conformance");
 const mbrainz = join(process.env.ANNALS_SHARED ?? join(root, "../shared"), "data/mbrainz");
 // In dependency order, as in tests/suite/src/data.rs.

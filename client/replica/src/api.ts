@@ -37,7 +37,7 @@ export interface ReplicaOptions {
   onWarning?: (warning: AnnalsWarning) => void;
   /** The codes of warnings to drop. */
   ignoreWarnings?: readonly string[];
-  /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
+  /** An implementation to use instead of the global one, such as that of the package `ws`. */
   WebSocket?: WebSocketClass;
   /** The engine, if a bundler cannot find `annalsdb-replica/annals.wasm` automatically. */
   wasm?: WasmSource;

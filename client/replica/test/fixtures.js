@@ -34,7 +34,7 @@ export const directory = () => join(dirname(server.profile), randomUUID());
 
 /** Opens a replica that is closed after the test. */
 export async function open(t, db, options = {}) {
-  const replica = await openReplica({ url, database: db.name, token: key, WebSocket, store: memoryStore(), ...options });
+  const replica = await openReplica({ url, database: db.name, token: key, store: memoryStore(), ...options });
   t.after(() => replica.close());
   return replica;
 }

@@ -27,7 +27,7 @@ export interface BrowserOptions extends LiveOptions, WarningOptions {
   token?: AccessKey;
   /** The time that a transaction may take, including reconnections; 60 seconds if absent. */
   timeoutMs?: number;
-  /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
+  /** An implementation to use instead of the global one, such as that of the package `ws`. */
   WebSocket?: WebSocketClass;
 }
 

@@ -25,7 +25,7 @@ interface ChannelInternals {
   internalChannel?: {
     subchannelPool?: { getOrCreateSubchannel?(target: unknown, address: object, ...rest: unknown[]): unknown };
     resolvingLoadBalancer?: {
-      childLoadBalancer?: { updateAddressList?(list: unknown[] | { value?: unknown[] }, ...rest: unknown[]): unknown };
+      childLoadBalancer?: { updateAddressList?(list: { value?: unknown[] }, ...rest: unknown[]): unknown };
     };
   };
 }
@@ -51,7 +51,7 @@ function rotateAddresses(client: Client): void {
   const update = balancer?.updateAddressList?.bind(balancer);
   if (!balancer || !update) return;
   balancer.updateAddressList = (list, ...rest) => {
-    const addresses = Array.isArray(list) ? list : (list.value ?? []); // Later versions wrap the list in a result.
+    const addresses = list.value ?? [];
     addresses.push(...addresses.splice(0, Math.floor(Math.random() * addresses.length)));
     return update(list, ...rest);
   };

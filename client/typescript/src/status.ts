@@ -44,7 +44,7 @@ export function fromStatus(failure: ServiceError, request: unknown, endpoint: st
   return known ? new AnnalsError(...known, failure.details) : unreachable(endpoint, failure.details);
 }
 
-/** Earlier versions of grpc-js take the text of an error page for the length of a message, and drop its HTTP status. */
+/** grpc-js takes the text of an error page with the HTTP status 200 for the length of a message. */
 function isMisparsedPage({ details }: ServiceError): boolean {
   const [, length] = /^Received message larger than max \((\d+)/.exec(details) ?? [];
   const bytes = [24, 16, 8, 0].map((shift) => (Number(length) >>> shift) & 0xff);

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
-import { WebSocket } from "ws";
 import { connect } from "../dist/browser.js";
 import { add, attribute, kw } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
@@ -22,7 +21,7 @@ const SCHEMA = [
 for (const name of ["database", "browser"]) {
   test(`declare keeps a rename and rejects a mismatch: ${name}`, async (t) => {
     const db = await server.client.createDatabase(name);
-    const session = connect({ url: urls[0], database: name, token: key, WebSocket });
+    const session = connect({ url: urls[0], database: name, token: key });
     t.after(() => session.close());
     const target = name === "browser" ? session : db;
     await target.declare(SCHEMA);

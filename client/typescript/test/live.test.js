@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
-import { WebSocket } from "ws";
+import * as ws from "ws";
 import * as browser from "../dist/browser.js";
 import { Edn, Uuid, attribute, connect } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
@@ -23,7 +23,8 @@ async function database() {
 
 const SESSIONS = {
   gRPC: (db) => db.live(),
-  WebSocket: (db) => browser.connect({ url: urls[0], database: db.name, token: key, WebSocket }),
+  WebSocket: (db) => browser.connect({ url: urls[0], database: db.name, token: key }),
+  ws: (db) => browser.connect({ url: urls[0], database: db.name, token: key, WebSocket: ws.WebSocket }),
 };
 
 for (const [carrier, open] of Object.entries(SESSIONS)) {
@@ -58,7 +59,7 @@ for (const [carrier, open] of Object.entries(SESSIONS)) {
 }
 
 test("a WebSocket with a wrong key is not retried", async () => {
-  const session = browser.connect({ url: urls[0], database: "any", token: "wrong:key", WebSocket });
+  const session = browser.connect({ url: urls[0], database: "any", token: "wrong:key" });
   await assert.rejects(session.subscribe(NUMBERS).next(), { code: "UNAUTHENTICATED" });
 });
 

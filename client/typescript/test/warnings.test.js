@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
-import { WebSocket } from "ws";
 import * as browser from "../dist/browser.js";
 import { Client, add, attribute, connect, lookup, retractEntity } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
@@ -77,7 +76,7 @@ test("strict mode fails reads, and aborts their transaction", async () => {
 
 test("strict mode ends only the subscription with the warning, also over a WebSocket", async (t) => {
   const { urls, key } = JSON.parse(readFileSync(join(dirname(server.profile), "web.json"), "utf8"));
-  const overSocket = browser.connect({ url: urls[0], database: "test", token: key, WebSocket, strictWarnings: true });
+  const overSocket = browser.connect({ url: urls[0], database: "test", token: key, strictWarnings: true });
   for (const [name, session] of Object.entries({ grpc: strict.live(), socket: overSocket })) {
     t.after(() => session.close());
     const [wrong, right] = [session.subscribe(TRUNCATED), session.subscribe(NAMES)];

@@ -1,1 +1,1 @@
-export default { build: { rollupOptions: { input: ["index.html", "follower.html"].map((page) => `${import.meta.dirname}/${page}`) } } };
+export default { build: { rolldownOptions: { input: ["index.html", "follower.html"].map((page) => `${import.meta.dirname}/${page}`) } } };
