@@ -2,12 +2,11 @@
 import { execFileSync, spawn } from "node:child_process";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { connect } from "annalsdb";
 import { DRAFT_SCHEMA } from "annalsdb-replica";
 import { AUDIENCE, ISSUER, keySet } from "./issuer.js";
 
-const SCHEMA = fileURLToPath(new URL("schema.edn", import.meta.url));
+const SCHEMA = join(import.meta.dirname, "schema.edn");
 const ANNALS = process.env.ANNALS ?? "annals";
 // Variables such as ANNALS_ENDPOINTS must not redirect the demo to another cluster.
 for (const name of Object.keys(process.env)) if (name.startsWith("ANNALS_")) delete process.env[name];

@@ -1,13 +1,12 @@
 // Starts the database, and serves the page, the tokens and the database's WebSocket on one port.
 import { resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { createServer } from "vite";
 import { startAnnals } from "./annals.js";
 import { issueToken } from "./issuer.js";
 
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit());
 
-const root = fileURLToPath(new URL("..", import.meta.url));
+const root = resolve(import.meta.dirname, "..");
 const annals = await startAnnals(resolve(root, process.env.DATA ?? ".", ".annals"));
 const vite = await createServer({
   root,
