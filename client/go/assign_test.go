@@ -5,6 +5,7 @@ import (
 	"math/big"
 	"testing"
 	"time"
+	stduuid "uuid"
 
 	"github.com/google/uuid"
 
@@ -57,6 +58,7 @@ func TestNilIsANilPointerInAColumnOfAnyType(t *testing.T) {
 	echoWithNil(t, db, *new(big.Int).Lsh(big.NewInt(1), 70))
 	echoWithNil(t, db, time.UnixMilli(1).UTC())
 	echoWithNil(t, db, uuid.New())
+	echoWithNil(t, db, stduuid.New())
 	echoWithNil(t, db, []byte{255})
 	echoWithNil(t, db, []any{int64(1), nil})
 

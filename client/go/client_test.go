@@ -189,9 +189,7 @@ func TestConcurrentCallersOnASharedStreamGetTheirOwnResults(t *testing.T) {
 	db := shop(t)
 	var callers sync.WaitGroup
 	for caller := range 8 {
-		callers.Add(1)
-		go func() {
-			defer callers.Done()
+		callers.Go(func() {
 			for round, shared := 0, 0; shared < 5; round++ {
 				code := fmt.Sprint(caller, "-", round)
 				report := must(db.Transact(ctx, annals.Entity{"db/id": "new", "item/code": code}))
@@ -204,7 +202,7 @@ func TestConcurrentCallersOnASharedStreamGetTheirOwnResults(t *testing.T) {
 				}
 				shared += int(min(annals.MultiplexedCalls(db), 1))
 			}
-		}()
+		})
 	}
 	callers.Wait()
 	// The last result is too large for the stream.

@@ -19,7 +19,7 @@
 //	bigint         *big.Int
 //	bigdec         Decimal
 //	instant        time.Time (UTC)     truncated to milliseconds
-//	uuid           uuid.UUID
+//	uuid           uuid.UUID           the standard library's uuid.UUID
 //	keyword        Keyword
 //	symbol         Symbol
 //	uri            URI                 *url.URL
@@ -27,6 +27,8 @@
 //	tuple, vector  []any               any slice or array
 //	set            Set
 //	map            Entity, else Map    any map; string keys become keywords
+//
+// In results and signatures, uuid is github.com/google/uuid. A result can also be stored in the standard type.
 //
 // A named type is sent as its underlying type, and a type such as sql.NullString as its value or nil. A date such as
 // civil.Date is midnight UTC. Any other struct without tags needs a Value (driver.Valuer) or MarshalText method.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	stduuid "uuid"
 
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
@@ -32,6 +33,7 @@ func TestValuesOfOtherTypesAreConverted(t *testing.T) {
 	for _, pair := range [][2]any{
 		{userID(id), id}, {timestamp(instant(7)), instant(7)}, {price{"1.0"}, Decimal{"1.0"}}, {newYear{1970}, instant(0)},
 		{valuer{}, "value"}, {netip.IPv6Loopback(), "::1"}, {sql.NullInt64{}, nil}, {uuid.NullUUID{UUID: id, Valid: true}, id},
+		{stduuid.UUID(id), id},
 		{user{ID: 7}, Entity{"db/id": int64(7)}},
 		{user{Name: sql.NullString{Valid: true}}, Entity{"user/name": ""}},
 		{

@@ -51,11 +51,9 @@ func subscriptionsAreReadAtOneBasis(t *testing.T, db *annals.Database) {
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	for n := 2; n <= 50; n++ {
-		writers.Add(1)
-		go func() {
-			defer writers.Done()
+		writers.Go(func() {
 			must(session.Transact(ctx, annals.Entity{"p/n": n}))
-		}()
+		})
 	}
 	for snapshot, err := range session.Subscribe(count).All(ctx) {
 		both := must(session.Current(ctx, first, second))

@@ -123,7 +123,7 @@ func (s *scope) check(conflict *Error, incarnation []byte) *Error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	prefix := strings.TrimSuffix(basis{incarnation, 0}.readToken(), "0")
-	for _, t := range strings.Fields(conflict.Details["conflicts"] + " " + conflict.Details["t"]) {
+	for t := range strings.FieldsSeq(conflict.Details["conflicts"] + " " + conflict.Details["t"]) {
 		if slices.Contains(s.readTokens, prefix+t) {
 			e := newError(KindIncorrect, NestedCommit, "the transaction conflicts with a commit that its own function has made, at t %s", t)
 			e.Details = map[string]string{"t": t}

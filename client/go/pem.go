@@ -37,7 +37,7 @@ func shown(value string) string {
 // readFile is [os.ReadFile] for a path that may be a misplaced key.
 func readFile(path string) ([]byte, error) {
 	contents, err := os.ReadFile(path)
-	if failed := (*fs.PathError)(nil); errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		failed.Path = shown(path)
 	}
 	return contents, err

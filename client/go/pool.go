@@ -2,8 +2,6 @@ package annals
 
 import (
 	"errors"
-	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -62,24 +60,19 @@ func newPool(profile Profile, accessKey keySource) (*pool, error) {
 }
 
 func dial(address string, credentials credentials.TransportCredentials) (*grpc.ClientConn, error) {
-	options := []grpc.DialOption{
+	return grpc.NewClient(dnsScheme+address,
 		grpc.WithTransportCredentials(credentials),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}`),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
-		grpc.WithInitialWindowSize(windowBytes),
-		grpc.WithInitialConnWindowSize(4 * windowBytes),
+		grpc.WithStaticStreamWindowSize(windowBytes),
+		grpc.WithStaticConnWindowSize(4*windowBytes),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepalivePeriod, Timeout: keepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: minBackoff, Multiplier: 2, Jitter: 0.2, MaxDelay: maxBackoff},
 			MinConnectTimeout: connectTimeout,
 		}),
-	}
-	// Older versions of gRPC compare NO_PROXY only with the resolved address.
-	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}}); proxy == nil && err == nil {
-		options = append(options, grpc.WithNoProxy())
-	}
-	return grpc.NewClient(dnsScheme+address, options...)
+	)
 }
 
 // enter starts an attempt of a call on the route of its ticket.

@@ -77,9 +77,7 @@ func measure(s system, sessions []session, w workload, length time.Duration) (t 
 	var mutex sync.Mutex
 	server, client, start := cpuTime(s.processes), cpuTime(self), time.Now()
 	for _, session := range sessions {
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 			for begun := time.Since(start); begun < length; begun = time.Since(start) {
 				added := w.run(session, random)
@@ -89,7 +87,7 @@ func measure(s system, sessions []session, w workload, length time.Duration) (t 
 				t.fifths[5*begun/length]++
 				mutex.Unlock()
 			}
-		}()
+		})
 	}
 	running.Wait()
 	t.elapsed = time.Since(start)

@@ -63,7 +63,7 @@ func (s postgresSession) transaction(body func(session)) {
 			return catch(func() { body(s) })
 		})
 		// Class 40 has serialization failures and deadlocks.
-		if failure := (*pgconn.PgError)(nil); !errors.As(err, &failure) || !strings.HasPrefix(failure.Code, "40") {
+		if failure, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.HasPrefix(failure.Code, "40") {
 			check(err)
 			return
 		}

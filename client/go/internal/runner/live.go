@@ -65,15 +65,13 @@ func (l *live) submit(transactions []any) []any {
 	outcomes := make([]any, len(transactions))
 	var running sync.WaitGroup
 	for i, data := range transactions {
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			if report, err := l.session.Transact(ctx, forms(data)...); err != nil {
 				outcomes[i] = codeOf(err)
 			} else {
 				outcomes[i] = report.T
 			}
-		}()
+		})
 	}
 	running.Wait()
 	return outcomes

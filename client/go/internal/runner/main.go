@@ -76,7 +76,7 @@ func main() {
 		}
 		result, err := r.execute(q)
 		response := object{"ok": result}
-		if e := (*annals.Error)(nil); errors.As(err, &e) {
+		if e, ok := errors.AsType[*annals.Error](err); ok {
 			response = object{"error": object{
 				"kind": e.Kind, "code": e.Code, "hint": e.Hint, "where": e.Where(), "request_id": e.RequestID, "text": e.Error(),
 			}}
@@ -107,7 +107,7 @@ func (r *runner) start(db *annals.Database, q request) {
 		r.started = append(r.started, outcome)
 		go func() {
 			_, err := r.executeOn(db, q)
-			if e := (*annals.Error)(nil); errors.As(err, &e) {
+			if e, ok := errors.AsType[*annals.Error](err); ok {
 				outcome <- string(e.Code)
 			} else if err != nil {
 				log.Fatal(err)

@@ -1,10 +1,10 @@
 module annals.example/annals/internal/tools
 
-go 1.23
+go 1.27
 
 require (
 	github.com/bufbuild/protocompile v0.14.1
-	google.golang.org/protobuf v1.34.2
+	google.golang.org/protobuf v1.36.12
 )
 
-require golang.org/x/sync v0.8.0 // indirect
+require golang.org/x/sync v0.25.0 // indirect
