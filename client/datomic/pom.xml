@@ -9,7 +9,7 @@
     <dependency>
       <groupId>org.clojure</groupId>
       <artifactId>clojure</artifactId>
-      <version>1.11.4</version>
+      <version>1.12.8</version>
     </dependency>
     <dependency>
       <groupId>com.datomic</groupId>

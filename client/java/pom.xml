@@ -11,11 +11,10 @@
   <developers><developer><name>The Annals authors</name></developer></developers>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- The oldest supported runtimes. `check full` also tests recent ones. -->
-    <grpc.version>1.64.0</grpc.version>
-    <protobuf.version>3.25.5</protobuf.version>
+    <grpc.version>1.86.0</grpc.version>
+    <protobuf.version>4.37.1</protobuf.version>
     <output>${project.basedir}/../../target/clients/java/build</output>
     <!-- The tests are programs that `check` compiles and runs. -->
     <maven.test.skip>true</maven.test.skip>
@@ -32,13 +31,13 @@
       <groupId>io.grpc</groupId><artifactId>grpc-protobuf</artifactId><version>${grpc.version}</version>
     </dependency>
     <dependency>
-      <groupId>org.tomlj</groupId><artifactId>tomlj</artifactId><version>1.1.1</version>
+      <groupId>org.tomlj</groupId><artifactId>tomlj</artifactId><version>2.2.0</version>
     </dependency>
     <dependency>
       <groupId>org.pcollections</groupId><artifactId>pcollections</artifactId><version>5.0.0</version>
     </dependency>
     <dependency>
-      <groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.40.0</version>
+      <groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.69.1</version>
     </dependency>
   </dependencies>
 
@@ -53,9 +52,17 @@
     </resources>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.7.0</version>
+        <configuration>
+          <rules><requireMavenVersion><version>3.10</version></requireMavenVersion></rules>
+        </configuration>
+        <executions><execution><goals><goal>enforce</goal></goals></execution></executions>
+      </plugin>
+      <plugin>
         <!-- Moves the messages into this library's package, so that they cannot clash with a program's own stubs. -->
         <artifactId>maven-antrun-plugin</artifactId>
-        <version>3.1.0</version>
+        <version>3.2.0</version>
         <executions>
           <execution>
             <phase>initialize</phase>
@@ -81,23 +88,24 @@
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
-        <version>3.10.3</version>
+        <version>5.1.14</version>
         <configuration>
-          <protocVersion>${protobuf.version}</protocVersion>
+          <protoc>${protobuf.version}</protoc>
           <sourceDirectories><directory>${output}/proto</directory></sourceDirectories>
         </configuration>
         <executions><execution><goals><goal>generate</goal></goals></execution></executions>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
-        <configuration><compilerArgs><arg>-Xlint:all</arg><arg>-Werror</arg></compilerArgs></configuration>
+        <version>3.16.0</version>
+        <!-- The generated messages fail two lints. `check` applies all of them to the other sources. -->
+        <configuration><compilerArgs><arg>-Xlint:all,-fallthrough,-serial</arg><arg>-Werror</arg></compilerArgs></configuration>
       </plugin>
-      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version></plugin>
-      <plugin><artifactId>maven-source-plugin</artifactId><version>3.3.1</version></plugin>
+      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
+      <plugin><artifactId>maven-source-plugin</artifactId><version>3.5.0</version></plugin>
       <plugin>
         <artifactId>maven-javadoc-plugin</artifactId>
-        <version>3.6.3</version>
+        <version>3.12.0</version>
         <configuration>
           <excludePackageNames>annalsdb.internal</excludePackageNames>
           <doclint>all,-missing</doclint>

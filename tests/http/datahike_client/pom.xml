@@ -6,7 +6,7 @@
   <packaging>pom</packaging>
   <!-- Only the class path of check.clj. -->
   <dependencies>
-    <dependency><groupId>org.clojure</groupId><artifactId>clojure</artifactId><version>1.11.4</version></dependency>
-    <dependency><groupId>com.cognitect</groupId><artifactId>transit-clj</artifactId><version>1.0.333</version></dependency>
+    <dependency><groupId>org.clojure</groupId><artifactId>clojure</artifactId><version>1.12.8</version></dependency>
+    <dependency><groupId>com.cognitect</groupId><artifactId>transit-clj</artifactId><version>1.2.372</version></dependency>
   </dependencies>
 </project>

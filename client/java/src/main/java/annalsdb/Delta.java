@@ -52,7 +52,7 @@ final class Delta<T> {
 
     private void count(T item, int change) {
         counts.merge(key(item), new Counted<>(item, change),
-            (old, unused) -> old.count() + change == 0 ? null : new Counted<>(item, old.count() + change));
+            (old, _) -> old.count() + change == 0 ? null : new Counted<>(item, old.count() + change));
     }
 
     private List<T> items(int sign) {

@@ -1,6 +1,7 @@
 package annalsdb;
 
 import annalsdb.internal.EntityRef;
+import annalsdb.internal.TaggedValue;
 import annalsdb.internal.TransactionData;
 import annalsdb.internal.Value;
 import annalsdb.internal.ValueList;
@@ -40,47 +41,46 @@ final class Encoder {
     static Value value(Object value, int depth) {
         if (depth > MAX_DEPTH) throw Failure.invalid("a value is nested more than " + MAX_DEPTH + " levels deep");
         var out = Value.newBuilder();
-        if (value == null) out.setNilValue(true);
-        else if (value instanceof String v) out.setStringValue(text(v));
-        else if (value instanceof Keyword v) out.setKeywordValue(text(v.name()));
-        else if (value instanceof Symbol v) out.setSymbolValue(text(v.name()));
-        else if (value instanceof Boolean v) out.setBooleanValue(v);
-        else if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
-            out.setLongValue(((Number) value).longValue());
-        } else if (value instanceof Double v) out.setDoubleValue(v);
-        else if (value instanceof Float v) out.setFloatValue(v);
-        else if (value instanceof BigInteger v) out.setBigintValue(v.toString());
-        else if (value instanceof BigDecimal v) out.setBigdecValue(v.toString());
-        else if (value instanceof Instant v) out.setInstantValue(v.toEpochMilli());
-        else if (value instanceof OffsetDateTime v) return value(v.toInstant(), depth);
-        else if (value instanceof ZonedDateTime v) return value(v.toInstant(), depth);
-        else if (value instanceof LocalDate v) return value(v.atStartOfDay(ZoneOffset.UTC), depth);
-        else if (value instanceof Date v) return value(temporal(v), depth);
-        else if (value instanceof Enum<?> v) out.setStringValue(v.name());
-        else if (value instanceof Optional<?> v) return value(v.orElse(null), depth);
-        else if (value instanceof Row v) return value(v.toList(), depth);
-        else if (value instanceof Datom v) return value(Arrays.asList(v.e(), v.a(), v.v(), v.tx(), v.added()), depth);
-        else if (value instanceof UUID v) out.setUuidValue(bytes(v));
-        else if (value instanceof URI v) out.setUriValue(v.toString());
-        else if (value instanceof byte[] v) out.setBytesValue(ByteString.copyFrom(v));
-        else if (value instanceof Character v) out.setCharValue(v);
-        else if (value instanceof Edn v) out.setEdnValue(text(v.text()));
-        else if (value instanceof Tagged v) out.getTaggedValueBuilder().setTag(v.tag())
-            .setValue(value(v.value(), depth + 1));
-        else if (value instanceof Lookup v) return value(Arrays.asList(new Keyword(v.attribute()), v.value()), depth);
-        else if (value instanceof Set<?> v) out.getSetValueBuilder()
-            .addAllValues(values(v, depth).sorted(ORDER).toList());
-        else if (value instanceof Collection<?> v) out.getVectorValueBuilder().addAllValues(values(v, depth).toList());
-        else if (value instanceof Map<?, ?> v) out.setMapValue(map(v, depth));
-        else if (value instanceof Record v) out.setMapValue(map(Mapper.toMap(v), depth));
-        else throw unsupported(value);
-        return out.build();
+        return switch (value) {
+            case null -> out.setNilValue(true).build();
+            case String v -> out.setStringValue(text(v)).build();
+            case Keyword v -> out.setKeywordValue(text(v.name())).build();
+            case Symbol v -> out.setSymbolValue(text(v.name())).build();
+            case Boolean v -> out.setBooleanValue(v).build();
+            case Long _, Integer _, Short _, Byte _ -> out.setLongValue(((Number) value).longValue()).build();
+            case Double v -> out.setDoubleValue(v).build();
+            case Float v -> out.setFloatValue(v).build();
+            case BigInteger v -> out.setBigintValue(v.toString()).build();
+            case BigDecimal v -> out.setBigdecValue(v.toString()).build();
+            case Instant v -> out.setInstantValue(v.toEpochMilli()).build();
+            case OffsetDateTime v -> value(v.toInstant(), depth);
+            case ZonedDateTime v -> value(v.toInstant(), depth);
+            case LocalDate v -> value(v.atStartOfDay(ZoneOffset.UTC), depth);
+            case Date v -> value(temporal(v), depth);
+            case Enum<?> v -> out.setStringValue(v.name()).build();
+            case Optional<?> v -> value(v.orElse(null), depth);
+            case Row v -> value(v.toList(), depth);
+            case Datom v -> value(Arrays.asList(v.e(), v.a(), v.v(), v.tx(), v.added()), depth);
+            case UUID v -> out.setUuidValue(bytes(v)).build();
+            case URI v -> out.setUriValue(v.toString()).build();
+            case byte[] v -> out.setBytesValue(ByteString.copyFrom(v)).build();
+            case Character v -> out.setCharValue(v).build();
+            case Edn v -> out.setEdnValue(text(v.text())).build();
+            case Tagged v ->
+                out.setTaggedValue(TaggedValue.newBuilder().setTag(v.tag()).setValue(value(v.value(), depth + 1))).build();
+            case Lookup v -> value(Arrays.asList(new Keyword(v.attribute()), v.value()), depth);
+            case Set<?> v -> out.setSetValue(list(values(v, depth).sorted(ORDER))).build();
+            case Collection<?> v -> out.setVectorValue(list(values(v, depth))).build();
+            case Map<?, ?> v -> out.setMapValue(map(v, depth)).build();
+            case Record v -> out.setMapValue(map(Mapper.toMap(v), depth)).build();
+            default -> throw unsupported(value);
+        };
     }
 
     static TransactionData transaction(List<?> forms) {
         var data = TransactionData.newBuilder();
         if (forms.size() == 1 && forms.get(0) instanceof Edn edn) return data.setEdn(text(edn.text())).build();
-        return data.setForms(ValueList.newBuilder().addAllValues(values(forms, -1).toList())).build();
+        return data.setForms(list(values(forms, -1))).build();
     }
 
     /** Returns the id of a pulled entity or reference, and any other value unchanged. */
@@ -135,6 +135,10 @@ final class Encoder {
 
     private static Stream<Value> values(Collection<?> items, int depth) {
         return items.stream().map(item -> value(item, depth + 1));
+    }
+
+    private static ValueList.Builder list(Stream<Value> values) {
+        return ValueList.newBuilder().addAllValues(values.toList());
     }
 
     private static ValueMap.Builder map(Map<?, ?> map, int depth) {

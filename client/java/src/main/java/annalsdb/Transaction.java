@@ -11,6 +11,6 @@ import java.util.List;
 public record Transaction(long t, List<Datom> datoms) {
     /** Whether a row-level policy hides some of what changed for the caller, so a copy of the data must be read again. */
     public boolean needsResync() {
-        return !datoms.isEmpty() && datoms.get(datoms.size() - 1).a().name().equals("annals/resync");
+        return !datoms.isEmpty() && datoms.getLast().a().name().equals("annals/resync");
     }
 }
