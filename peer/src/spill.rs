@@ -44,7 +44,7 @@ impl SpillSpace for SpillFolder {
 impl Write for CountedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = bytes.len() as u64;
-        let taken = self.free.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(len));
+        let taken = self.free.try_update(Relaxed, Relaxed, |free| free.checked_sub(len));
         taken.map_err(|_| {
             io::Error::new(
                 io::ErrorKind::QuotaExceeded,

@@ -59,8 +59,9 @@ pub fn members(text: &str, object: Range<usize>) -> Vec<(String, Range<usize>)> 
     if !text[object.clone()].trim_start().starts_with('{') {
         return Vec::new();
     }
-    let member = |pair: &[Range<usize>]| Some((leading_string(&text[pair[0].clone()])?.0, pair[1].clone()));
-    values(text, object).chunks_exact(2).filter_map(member).collect()
+    let member =
+        |[key, value]: &[Range<usize>; 2]| Some((leading_string(&text[key.clone()])?.0, value.clone()));
+    values(text, object).as_chunks().0.iter().filter_map(member).collect()
 }
 
 /// The positions of the items of an array, or of the keys and values of an object, up to the first invalid one.

@@ -284,7 +284,7 @@ fn fingerprint(fields: &Fields, text: &mut String) {
     for (name, field) in sorted {
         let Attribute { ident, value_type, many, .. } = &field.attribute;
         let is_spelled = value_type.is_spelled() || field.target.is_some();
-        let spelling = Some(field.spelling).filter(|_| is_spelled).unwrap_or_default();
+        let spelling = if is_spelled { field.spelling } else { Default::default() };
         let marks =
             [spelling.decimal == Decimal::Comma, spelling.dates == DayOrder::MonthFirst, *many].map(u8::from);
         text.push_str(&format!("{name:?} {ident} {value_type} {marks:?} ("));

@@ -126,7 +126,7 @@ fn choose(book: &Book<'_>, wanted: Option<&str>) -> Result<(String, Vec<String>)
         None => sheets
             .iter()
             .position(|sheet| sheet.visible == SheetVisible::Visible)
-            .or(Some(0).filter(|_| !sheets.is_empty())),
+            .or((!sheets.is_empty()).then_some(0)),
     };
     let chosen = found.map(|at| sheets.remove(at).name);
     let others: Vec<String> = sheets.into_iter().map(|sheet| sheet.name).collect();

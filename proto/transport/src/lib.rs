@@ -82,6 +82,7 @@ pub mod internal {
     #[cfg(all(feature = "listener", feature = "allocator"))]
     pub use crate::process::memory::allocator::Allocator;
     pub use crate::process::repoll::OnWake;
+    pub use crate::tls::provider::crypto_provider;
     #[cfg(feature = "listener")]
     pub use crate::{
         client::connect::reaches_another_host,

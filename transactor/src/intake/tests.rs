@@ -214,7 +214,7 @@ async fn child_that_writes_until_it_is_killed() {
         .map(|lane| {
             let rig = Arc::clone(&rig);
             tokio::spawn(async move {
-                for count in 0.. {
+                for count in 0..u128::MAX {
                     let id = first + 1 + lane + count * 8;
                     rig.transact(id, "add 1").await.unwrap();
                     let mut out = std::io::stdout().lock();

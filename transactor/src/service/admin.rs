@@ -92,7 +92,7 @@ impl<E: Engine> Service<E> {
         member: Member,
         voter: bool,
         with_databases: bool,
-    ) -> Result<v1::StatusResponse, v1::ProcessStatus> {
+    ) -> Result<v1::StatusResponse, Box<v1::ProcessStatus>> {
         let channel = self.group.parts().channels.get(id, &member, Purpose::Forward);
         let mut client = AdminServiceClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
         let (detail, databases) = match with_databases {
@@ -105,13 +105,13 @@ impl<E: Engine> Service<E> {
             Ok(Ok(answer)) if voter == answer.get_ref().members.iter().any(|member| member.voter) => {
                 Ok(answer.into_inner())
             }
-            _ => Err(v1::ProcessStatus {
+            _ => Err(Box::new(v1::ProcessStatus {
                 id: number_of(id).to_string(),
                 role: v1::ProcessRole::Unspecified.into(),
                 endpoint: member.addr,
                 voter,
                 ..v1::ProcessStatus::default()
-            }),
+            })),
         }
     }
 
@@ -146,7 +146,7 @@ impl<E: Engine> Service<E> {
                     status.members.extend(answer.members);
                     status.peers.extend(answer.peers);
                 }
-                Err(unreachable) => status.members.push(unreachable),
+                Err(unreachable) => status.members.push(*unreachable),
             }
         }
         status.members.sort_by(|a, b| a.id.cmp(&b.id));

@@ -50,8 +50,8 @@ fn read(text: &str, order: DayOrder, is_expected: bool) -> Option<i64> {
         return None;
     }
     let is_written_by_programs = text.as_bytes().get(10).is_none_or(|byte| *byte == b'T') && text.len() >= 10;
-    if let Some(millis) =
-        Some(text).filter(|_| is_written_by_programs || text.starts_with(['+', '-'])).and_then(exact)
+    if (is_written_by_programs || text.starts_with(['+', '-']))
+        && let Some(millis) = exact(text)
     {
         return Some(millis);
     }

@@ -119,7 +119,7 @@ fn push_whole(found: &mut String, whole: &str, group: char) -> Option<()> {
     let (middle, last) = groups.rsplit_once(mark).unwrap_or(("", groups));
     let are = |size| middle.is_empty() || middle.split(mark).all(|digits| digits.len() == size);
     let fits = (first.len() <= 3 && are(3)) || (mark == ',' && first.len() <= 2 && are(2));
-    for digits in Some(whole).filter(|_| fits && last.len() == 3)?.split(mark) {
+    for digits in (fits && last.len() == 3).then_some(whole)?.split(mark) {
         found.push_str(Some(digits).filter(|digits| is_digits(digits))?);
     }
     Some(())

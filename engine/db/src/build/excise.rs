@@ -56,7 +56,7 @@ impl AffectedNodes {
 
     fn mark(&mut self, tree: &Tree, fact: &DatomRef<'_>) {
         // AVET sorts equal decimals by scale before entity.
-        let e = Some(fact.e).filter(|_| tree.index() != Index::Avet || !fact.v.has_scale());
+        let e = (tree.index() != Index::Avet || !fact.v.has_scale()).then_some(fact.e);
         let key = Key { e, a: Some(fact.a), v: Some(fact.v.to_value()) };
         let leaves = tree.leaf_range(&Range::prefix(tree.index(), key));
         // The last separator before the fact may have been derived from it, or be a prefix of the current boundary.

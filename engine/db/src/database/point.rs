@@ -366,7 +366,7 @@ impl Db {
 
     /// The column and row of the transaction table that hold `[e a]`.
     fn table_place(&self, e: EntityId, a: AttrId) -> Option<(TableColumn, T)> {
-        Some((TableColumn::of_attr(a)?, e.as_t()?)).filter(|_| !self.is_replica())
+        (!self.is_replica()).then_some((TableColumn::of_attr(a)?, e.as_t()?))
     }
 }
 

@@ -165,7 +165,7 @@ mod tests {
             let (a, e, v) = (AttrId(below(4) as u32), below(30), below(10) as i64);
             let (least, greatest) = (Some(Value::Long(v)), (v < 7).then_some(Value::Long(v + 2)));
             match below(3) {
-                0 => recorder.entities(Some(a).filter(|_| v > 1), &[e]),
+                0 => recorder.entities((v > 1).then_some(a), &[e]),
                 1 => recorder.values(a, [ValueRef::Long(v)].into_iter()),
                 _ => recorder.region(Region { attribute: Some(a), entities: e..=e + 3, least, greatest }),
             }

@@ -119,7 +119,8 @@ impl Sources {
             let PackedColumn::Plain(values) = &of.values else { return None };
             let (entities, is_outdated) = (&lines.e[of.at.clone()], AtomicBool::new(false));
             let facts = VisibleAttribute { values, entities, of, changes, is_outdated };
-            Some(read.take()?(&facts)).filter(|_| !facts.is_outdated.load(Ordering::Relaxed))
+            let found = read.take()?(&facts);
+            (!facts.is_outdated.load(Ordering::Relaxed)).then_some(found)
         };
         if let Some(found) = self.in_sole_run(index, a, &window, |_, _, seen| show(seen.lines, None)) {
             return found;

@@ -196,14 +196,18 @@ impl Attempts {
     /// Runs `read` without waiting for a segment, and returns `None` if it has missed one. `read` must have no effect that
     /// matters if it fails midway or is repeated. Within another attempt, it is simply a part of that one.
     pub fn attempt<R>(&mut self, read: impl FnOnce() -> R) -> Option<R> {
+        let complete = || {
+            let result = read();
+            (!attempt_has_missed()).then_some(result)
+        };
         if MODE.get() != Mode::Waiting {
-            return Some(read()).filter(|_| !attempt_has_missed());
+            return complete();
         }
         self.has_failed |= self.held.iter().any(|(_, fetch)| fetch.has_failed());
         HELD.set(std::mem::take(&mut self.held));
         MODE.set(Mode::Attempting);
         let _running = Running(&mut self.held);
-        let result = Some(read()).filter(|_| !attempt_has_missed());
+        let result = complete();
         self.misses = self.misses.saturating_add(u8::from(result.is_none()));
         result
     }

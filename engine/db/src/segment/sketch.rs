@@ -86,7 +86,7 @@ impl DistinctSketch {
 /// The registers, given the place and the rank of each that is in use.
 fn expanded(pairs: &[u8]) -> [u8; REGISTERS] {
     let mut ranks = [0; REGISTERS];
-    pairs.chunks_exact(2).for_each(|pair| ranks[usize::from(pair[0])] = pair[1]);
+    pairs.as_chunks().0.iter().for_each(|&[register, rank]| ranks[usize::from(register)] = rank);
     ranks
 }
 

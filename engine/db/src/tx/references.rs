@@ -134,7 +134,7 @@ impl After<'_> {
             },
         )?;
         let Some(referrer) = referrer else { return Ok(()) };
-        let (name, named) = (self.name(a), Some(referrer).filter(|_| !self.is_guarded));
+        let (name, named) = (self.name(a), (!self.is_guarded).then_some(referrer));
         let by = named.map_or_else(|| name.clone(), |e| format!("{name} of entity {e}"));
         let error =
             Error::of_subcode(Subcode::EntityReferenced, format!("{by} still refers to entity {target}"))

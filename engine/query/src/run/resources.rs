@@ -107,7 +107,7 @@ impl<'r> Traffic<'r> {
     pub(crate) fn take_cores(&mut self, most: usize) -> Vec<BusyCore<'r>> {
         let (cores, resources) = (self.usable_cores(), self.resources);
         let take =
-            |_| resources.busy.fetch_update(Relaxed, Relaxed, |busy| (busy < cores).then_some(busy + 1)).ok();
+            |_| resources.busy.try_update(Relaxed, Relaxed, |busy| (busy < cores).then_some(busy + 1)).ok();
         (0..most).map_while(take).map(|_| BusyCore(resources)).collect()
     }
 
@@ -124,7 +124,7 @@ impl<'r> Traffic<'r> {
         if before != self.arrivals {
             reserved.store(CALM_PARTS, Relaxed);
         }
-        let is_reserved = reserved.fetch_update(Relaxed, Relaxed, |parts| parts.checked_sub(1)).is_ok();
+        let is_reserved = reserved.try_update(Relaxed, Relaxed, |parts| parts.checked_sub(1)).is_ok();
         cores.saturating_sub(usize::from(is_reserved))
     }
 }

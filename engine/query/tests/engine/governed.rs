@@ -96,7 +96,7 @@ impl Governor for Wary {
 
     fn allows_helpers(&self) -> bool {
         self.threads.lock().expect("no holder panics").insert(thread::current().id());
-        self.allowed.fetch_update(Relaxed, Relaxed, |times| times.checked_sub(1)).is_ok()
+        self.allowed.try_update(Relaxed, Relaxed, |times| times.checked_sub(1)).is_ok()
     }
 }
 

@@ -243,6 +243,10 @@ pub(crate) async fn download<E>(parts: impl Stream<Item = Result<Bytes, E>>) -> 
 #[cfg(feature = "cloud")]
 pub(crate) fn install_crypto_provider() {
     // This fails only if one is installed already.
+    #[expect(
+        deprecated,
+        reason = "ring is the only cryptography library, although it has no post-quantum key exchange"
+    )]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 

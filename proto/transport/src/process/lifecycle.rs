@@ -52,7 +52,6 @@ where
 }
 
 /// Returns the exit code for `outcome`. Also writes an error to standard error, without blocking.
-#[must_use]
 pub fn ended(outcome: Result<(), Error>) -> ExitCode {
     let Err(error) = outcome else { return ExitCode::SUCCESS };
     NonBlockingWriter::stderr().send(format!("{}\n", render(&error, "")).as_bytes());

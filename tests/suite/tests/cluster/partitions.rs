@@ -33,7 +33,7 @@ async fn relay(targets: Vec<String>, dropping: watch::Receiver<bool>) -> SocketA
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     tokio::spawn(async move {
-        for n in 0.. {
+        for n in 0..usize::MAX {
             let (mut client, _) = listener.accept().await.expect("a connection");
             let (target, mut dropping) = (targets[n.min(targets.len() - 1)].clone(), dropping.clone());
             tokio::spawn(async move {

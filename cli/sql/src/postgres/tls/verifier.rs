@@ -64,19 +64,19 @@ impl Roots {
         certificate: &Certificate,
         provider: &CryptoProvider,
     ) -> bool {
-        let own = &certificate.tbs_certificate;
+        let own = certificate.tbs_certificate();
         let has_issued = |issuer: &Certificate| {
-            let signed = own.to_der().ok().zip(certificate.signature.as_bytes());
+            let signed = own.to_der().ok().zip(certificate.signature().as_bytes());
             let algorithms = provider.signature_verification_algorithms.all;
-            issuer.tbs_certificate.subject == own.issuer
+            issuer.tbs_certificate().subject() == own.issuer()
                 && !constrains_names(issuer)
                 && signed
                     .is_some_and(|(message, signature)| has_signed(issuer, algorithms, &message, signature))
         };
         match self.listed.contains(encoded) {
-            true => own.issuer == own.subject || !self.has_revocations,
+            true => own.issuer() == own.subject() || !self.has_revocations,
             false => {
-                own.version == Version::V1 && !self.has_revocations && self.issuers.iter().any(has_issued)
+                own.version() == Version::V1 && !self.has_revocations && self.issuers.iter().any(has_issued)
             }
         }
     }
@@ -84,17 +84,19 @@ impl Roots {
 
 /// Whether OpenSSL accepts `root` as an issuer now.
 fn may_issue(root: &Certificate) -> bool {
-    let own = &root.tbs_certificate;
-    let (Ok(constraints), Ok(usage)) = (own.get::<BasicConstraints>(), own.get::<KeyUsage>()) else {
+    let own = root.tbs_certificate();
+    let (Ok(constraints), Ok(usage)) =
+        (own.get_extension::<BasicConstraints>(), own.get_extension::<KeyUsage>())
+    else {
         return false;
     };
     is_current(root, UnixTime::now())
         && usage.is_none_or(|(_, usage)| usage.key_cert_sign())
-        && constraints.map_or(own.version == Version::V1 || usage.is_some(), |(_, it)| it.ca)
+        && constraints.map_or(own.version() == Version::V1 || usage.is_some(), |(_, it)| it.ca)
 }
 
 fn constrains_names(issuer: &Certificate) -> bool {
-    !matches!(issuer.tbs_certificate.get::<NameConstraints>(), Ok(None))
+    !matches!(issuer.tbs_certificate().get_extension::<NameConstraints>(), Ok(None))
 }
 
 impl ServerCertVerifier for Verifier {
@@ -157,7 +159,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let key = parse(certificate)?.tbs_certificate.subject_public_key_info.to_der();
+        let key = parse(certificate)?.tbs_certificate().subject_public_key_info().to_der();
         let key = key.map_err(|_| CertificateError::BadEncoding)?;
         verify_tls13_signature_with_raw_key(
             message,
@@ -173,7 +175,7 @@ impl ServerCertVerifier for Verifier {
 }
 
 fn is_current(certificate: &Certificate, now: UnixTime) -> bool {
-    let validity = certificate.tbs_certificate.validity;
+    let validity = certificate.tbs_certificate().validity();
     let [from, until] =
         [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
     (from..=until).contains(&now.as_secs())
@@ -186,7 +188,7 @@ fn has_signed(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let key = &signer.tbs_certificate.subject_public_key_info;
+    let key = signer.tbs_certificate().subject_public_key_info();
     let kind = key.algorithm.to_der().unwrap_or_default();
     algorithms.iter().any(|algorithm| {
         kind.ends_with(&algorithm.public_key_alg_id())
@@ -200,7 +202,7 @@ fn parse(certificate: &CertificateDer<'_>) -> Result<Certificate, CertificateErr
 
 /// The common name counts only if no alternative name is of the same kind as `name`.
 fn has_name(certificate: &Certificate, name: &ServerName<'_>, mut counts_common_name: bool) -> bool {
-    let Ok(extension) = certificate.tbs_certificate.get::<SubjectAltName>() else { return false };
+    let Ok(extension) = certificate.tbs_certificate().get_extension::<SubjectAltName>() else { return false };
     let (alternatives, host) = (extension.map(|(_, names)| names.0).unwrap_or_default(), name.to_str());
     let address: Option<&[u8]> = match name {
         ServerName::IpAddress(IpAddr::V4(address)) => Some(address.as_ref()),
@@ -225,7 +227,7 @@ fn has_name(certificate: &Certificate, name: &ServerName<'_>, mut counts_common_
             _ => {}
         }
     }
-    let mut parts = certificate.tbs_certificate.subject.0.iter().flat_map(|part| part.0.iter());
+    let mut parts = certificate.tbs_certificate().subject().iter();
     counts_common_name
         && parts.find(|part| part.oid == COMMON_NAME).is_some_and(|part| matches(part.value.value()))
 }

@@ -9,7 +9,7 @@ use annals_wire::v1;
 use annals_wire::v1::live_outcome::Outcome;
 use bytes::Bytes;
 
-use super::{Device, Observed, SCOPES, TABS, World, hold};
+use super::{Device, Observed, SCOPES, World, hold};
 use crate::model::{Server, Tab, code, count, query, scope};
 
 const DATOMS: &str = "[:find ?e ?ident ?v :where [?e ?a ?v] [?a :db/ident ?ident] (not [?e :db/ident])]";
@@ -248,8 +248,7 @@ fn dropped_scopes_leave_memory_and_the_store(device: &mut Device) {
         hold(tab, Vec::new());
         tab.sync();
     }
-    for at in 0..TABS {
-        let tab = &mut device.tabs[at].tab;
+    for Observed { tab, .. } in &mut device.tabs {
         tab.flush();
         assert_eq!(datoms(tab, None), Some(BTreeSet::new()));
         assert_eq!(tab.report().scopes, []);

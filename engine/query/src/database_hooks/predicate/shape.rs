@@ -104,7 +104,7 @@ impl Shape {
         let (mut scope, mut atoms, mut collections) = (Scope::default(), Vec::new(), Vec::new());
         let Input::Binding(Binding::Relation(columns), _) = &query.inputs[rows] else { return None };
         for (part, var) in parts.iter().zip(&columns[1..]) {
-            let number = Some(recognizer.fresh()).filter(|_| !matches!(part, Part::V | Part::Added))?;
+            let number = (!matches!(part, Part::V | Part::Added)).then_some(recognizer.fresh())?;
             scope.insert((*var)?, Slot::Var(number));
             atoms.push(Atom::Part(*part, number));
         }

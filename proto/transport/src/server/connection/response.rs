@@ -113,7 +113,7 @@ impl Drop for Progress {
             record_call(usage, || self.begun.elapsed());
         }
         if self.has_responded || usage.is_node || self.begun.elapsed() >= IMMEDIATE_RESET {
-            let _ = usage.resets.fetch_update(Relaxed, Relaxed, |resets| resets.checked_sub(1));
+            let _ = usage.resets.try_update(Relaxed, Relaxed, |resets| resets.checked_sub(1));
         } else if usage.resets.fetch_add(1, Relaxed) >= self.max_resets {
             usage.close(Reason::StreamResets);
         }

@@ -37,7 +37,7 @@ impl Failures {
         });
         let (now_us, latest_us) = (counters.after(0), counters.after(FAILURE_BURST * 2));
         let later = |us: u64| Some(latest_us.min(us.max(now_us) + FAILURE_INTERVAL.as_micros() as u64));
-        let _ = counters.of(credential).fetch_update(Relaxed, Relaxed, later);
+        let _ = counters.of(credential).try_update(Relaxed, Relaxed, later);
     }
 
     /// Whether a failure of such a credential is not yet forgiven.

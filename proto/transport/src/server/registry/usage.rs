@@ -141,7 +141,7 @@ impl Usage {
             // What was charged before the connection had a principal is released first.
             let less = |held: usize| (held > 0).then(|| held.saturating_sub(bytes));
             let anonymous =
-                self.buffered_anonymously.fetch_update(Relaxed, Relaxed, less).unwrap_or(0).min(bytes);
+                self.buffered_anonymously.try_update(Relaxed, Relaxed, less).unwrap_or(0).min(bytes);
             if anonymous > 0 {
                 self.initial.buffered.fetch_sub(anonymous, Relaxed);
             }

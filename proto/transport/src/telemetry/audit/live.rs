@@ -59,7 +59,7 @@ impl LiveAudit {
     pub fn responded(&self, response: &v1::LiveResponse) {
         let Some(stream) = &self.0 else { return };
         for outcome in response.outcomes.iter().filter_map(|outcome| outcome.outcome.as_ref()) {
-            let _ = stream.unanswered.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1));
+            let _ = stream.unanswered.try_update(Relaxed, Relaxed, |count| count.checked_sub(1));
             match outcome {
                 Final::Committed(report) => stream.record(Some(report.t), Ok(())),
                 Final::Rejected(error) => stream.record(None, failure(&decode_error(error.clone()))),

@@ -138,7 +138,7 @@ impl Walk<'_> {
             self.shared[call.rule] = Some(first);
             let mut body = Walk { uses: self.uses, shared: self.shared, first, caller, ..*self };
             rule.branches.iter().for_each(|branch| body.clauses(&branch.clauses));
-            self.shared[call.rule] = Some(first).filter(|_| !has_room);
+            self.shared[call.rule] = (!has_room).then_some(first);
             first
         });
         for (at, argument) in call.args.iter().enumerate() {

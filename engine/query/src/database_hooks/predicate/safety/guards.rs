@@ -44,7 +44,7 @@ impl Guards {
 
     /// `call` with the guards; `None` if there are none.
     pub(super) fn apply(&self, call: &CallQuery) -> Option<CallQuery> {
-        let mut call = Some(call).filter(|_| !self.0.is_empty())?.clone();
+        let mut call = (!self.0.is_empty()).then(|| call.clone())?;
         edit_clauses(&mut call, "guard", &|span| self.0.contains_key(&span), &|span, draft| {
             self.0[&span].edit(draft)
         });
