@@ -46,7 +46,8 @@ def compiler(folder: Path) -> None:
     program = program_with_few_symbols(folder)
     tools = [Path(shutil.copy(shutil.which(tool) or tool, folder / "usr/bin")) for tool in TOOLS.split()]
     loaded = subprocess.run(["ldd", program, *tools], capture_output=True, text=True).stdout
-    for library in set(re.findall(r"(/\S+) \(0x", loaded)):
+    # The loader needs its cache for a library outside its default directories.
+    for library in {*re.findall(r"(/\S+) \(0x", loaded), "/etc/ld.so.cache"}:
         command("install", "-D", library, f"{folder}{library}")
     (folder / "usr/bin/cargo").write_text(f"#!/bin/sh\ninstall -D /{program.name} target/dist/annals\n")
     (folder / "usr/bin/cargo").chmod(0o755)
