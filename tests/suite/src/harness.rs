@@ -33,7 +33,7 @@ pub fn annals() -> &'static Path {
 
 fn build_annals() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test executable");
-    let output = test.parent().and_then(Path::parent).expect("tests are in TARGET/PROFILE/deps");
+    let output = test.ancestors().nth(5).expect("tests are in TARGET/PROFILE/build/PACKAGE/HASH/out");
     let directory = output.file_name().expect("the directory of a profile");
     let mut cargo = Command::new(env!("CARGO"));
     // Selecting a test of the workspace enables the same features as `cargo test --workspace`, so nothing else is rebuilt.
