@@ -39,7 +39,7 @@ pub(crate) fn error_of(status: Status) -> Error {
 pub(crate) fn status_of(error: Error) -> Status {
     let header = |(name, value): &(std::borrow::Cow<'static, str>, String)| {
         let name = HeaderName::try_from(name.strip_prefix(HEADER_PREFIX)?).ok()?;
-        Some((name, HeaderValue::try_from(value.as_str()).ok()?))
+        Some((name, HeaderValue::from_bytes(value.as_bytes()).ok()?))
     };
     let headers: HeaderMap = error.details().iter().filter_map(header).collect();
     Status::from_header_map(&headers).unwrap_or_else(|| to_status(&error))

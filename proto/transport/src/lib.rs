@@ -29,6 +29,7 @@ pub mod auth;
 pub mod client;
 mod compat;
 pub mod context;
+mod crypto;
 #[cfg(feature = "listener")]
 pub mod front_end;
 #[cfg(feature = "listener")]
@@ -79,10 +80,10 @@ pub mod internal {
     pub use crate::auth::token_key::fingerprints;
     pub use crate::client::balancing::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER, fnv1a};
     pub use crate::client::local_feed::{FeedItems, FeedRequests, LocalFeed};
+    pub use crate::crypto::crypto_provider;
     #[cfg(all(feature = "listener", feature = "allocator"))]
     pub use crate::process::memory::allocator::Allocator;
     pub use crate::process::repoll::OnWake;
-    pub use crate::tls::provider::crypto_provider;
     #[cfg(feature = "listener")]
     pub use crate::{
         client::connect::reaches_another_host,

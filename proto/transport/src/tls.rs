@@ -10,7 +10,6 @@ pub mod authority;
 pub(crate) mod ca_expiry;
 pub mod certificate;
 mod private_key;
-pub(crate) mod provider;
 mod web;
 
 use std::fmt;
@@ -257,13 +256,13 @@ fn digest<'a>(texts: impl IntoIterator<Item = &'a Pem>) -> blake3::Hash {
 
 impl Material {
     fn none() -> Result<Self, Error> {
-        let provider = Arc::new(provider::crypto_provider());
+        let provider = Arc::new(crate::crypto::crypto_provider());
         let client = Arc::new(client_config(&provider, Arc::new(RootCertStore::empty()), None)?);
         Ok(Self { digest: digest([]), client, server: None, identity: None, facts: None, ca_end_s: i64::MAX })
     }
 
     fn build(texts: &Texts) -> Result<Self, Error> {
-        let provider = Arc::new(provider::crypto_provider());
+        let provider = Arc::new(crate::crypto::crypto_provider());
         let mut roots = RootCertStore::empty();
         let mut ca_end_s = i64::MAX;
         for certificate in texts.ca.certificates()? {

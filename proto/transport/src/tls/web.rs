@@ -99,7 +99,7 @@ impl Material {
             }
             error => cert.invalid(error),
         };
-        let provider = Arc::new(crate::tls::provider::crypto_provider());
+        let provider = Arc::new(crate::crypto::crypto_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .expect("ring supports TLS 1.3")

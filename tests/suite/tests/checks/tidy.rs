@@ -80,6 +80,7 @@ const TOP_LEVEL: &[&str] = &[
     ".git",
     ".github",
     ".gitignore",
+    ".python-version",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",

@@ -158,7 +158,7 @@ mod tests {
 
     fn timeout(text: &str) -> Option<Option<Duration>> {
         let mut headers = HeaderMap::new();
-        headers.insert("grpc-timeout", text.parse().expect("a header value"));
+        headers.insert("grpc-timeout", text.as_bytes().try_into().expect("a header value"));
         parse_timeout(&headers).ok()
     }
 

@@ -19,7 +19,7 @@ pub(crate) fn tls(
     ca: Option<&Path>,
     identity: Option<&(PathBuf, PathBuf)>,
 ) -> Result<ClientConfig, Failure> {
-    let provider = Arc::new(crate::tls::provider::crypto_provider());
+    let provider = Arc::new(crate::crypto::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let mut roots = RootCertStore::empty();
     let builder = match ca {

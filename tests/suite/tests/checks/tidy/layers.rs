@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("engine/live", "rows < answer < subject < evaluate < explain < registry"),
     (
         "proto/transport",
-        "context < auth < telemetry < process < audit < jwt < tls < client < front_end < server < compat",
+        "crypto < context < auth < telemetry < process < audit < jwt < tls < client < front_end < server < compat",
     ),
     (
         "transactor",
