@@ -22,7 +22,7 @@ Json = Any
 Fact = tuple[str, str]
 Scope = dict[str, str]  # what `Self` and the parameters of an alias stand for
 
-FORMAT_VERSION, TOOLCHAIN = 57, "1.95.0"
+FORMAT_VERSION, TOOLCHAIN = 61, "1.100.1"
 TYPES = ("struct", "enum", "union", "trait")
 # Implemented by the compiler, and either unstable or changed by almost any private field.
 IGNORED_TRAITS = {"Freeze", "RefUnwindSafe", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin", "UnwindSafe"}
@@ -324,6 +324,7 @@ def breaks(listing: str, current: set[Fact], workspace: Workspace) -> Iterator[F
     types = (item for item in workspace.paths if workspace.inner(item)[0] in TYPES)
     names = {path: workspace.name(item) for item in types for path in workspace.paths[item]}
     listing = re.sub(r"(?<![:\w])annals\w*(::\w+)+", lambda path: names.get(path[0], path[0]), listing)
+    listing = listing.replace("convert::Infallible", "never")  # an alias of `!` since Rust 1.100
     released = {line.partition("\t")[::2] for line in listing.splitlines()}
     for subject, statement in released - current:
         if not statement.startswith("required "):
