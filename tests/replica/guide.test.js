@@ -77,6 +77,7 @@ test("two windows stay in sync, also across an outage and a reload", async () =>
 });
 
 test("the other examples type-check and run", async () => {
+  await startAnnals(); // The server that the previous test started has ended with it.
   run(`annals transact todos < "${ROOT}/client/annals-replica/drafts.edn"`);
   const opening = blocks("tsx")[0].split("\n").filter((line) => /^(import \{ add|const )/.test(line));
   const results = "Object.assign(window, { results: [rows, complete, pending, before.rows, preview.rows, edits.length] });";
