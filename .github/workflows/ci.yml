@@ -33,15 +33,7 @@ jobs:
           persist-credentials: false
           # The upgrade test builds earlier releases.
           fetch-depth: 0
-      - name: Install Rust
-        run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt --target wasm32-unknown-unknown && rustup default 1.95
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache: false
+      - uses: ./.github/actions/toolchains
       - name: Let the browser tests use the runner's Chrome
         run: command -v chromium || sudo ln -s "$(command -v google-chrome)" /usr/local/bin/chromium
       - uses: Swatinem/rust-cache@v2
@@ -73,10 +65,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal --component clippy && rustup default 1.95
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - run: tests/run dependencies advisories api features
         env:
           ANNALS_STRICT: "1"
@@ -89,8 +78,5 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - run: .ci/run

@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     # A binary needs the glibc that it was built with, and the packages must run on Debian 12.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged # The test of the chart creates namespaces.
     timeout-minutes: 180
     steps:
@@ -22,20 +22,9 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: deploy/release --check "$GITHUB_REF_NAME"
-      - run: rustup target add wasm32-unknown-unknown
-      - name: Install the cross compiler for arm64, and the other languages
-        run: apt-get update && apt-get install --yes gcc-aarch64-linux-gnu default-jdk-headless maven python3-venv iproute2
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 22
-          package-manager-cache: false
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache: false
+      - name: Install the cross compiler for arm64
+        run: apt-get update && apt-get install --yes gcc-aarch64-linux-gnu iproute2
+      - uses: ./.github/actions/toolchains
       - run: deploy/release "$RUNNER_TEMP/release" "$GITHUB_REF_NAME"
       - run: tests/release/run "$RUNNER_TEMP/release"
         env:
