@@ -46,21 +46,23 @@ need() { # WHAT REMEDY COMMAND...: skips the rest of the script unless the comma
     "${@:3}" >/dev/null 2>&1 || { skip "$1" "$2" && finish; }
 }
 
-has_node() { command -v npm && node -e 'process.exit(+(parseInt(process.versions.node) < 20))'; }
+has_node() { command -v npm && node -e 'process.exit(+(parseInt(process.versions.node) < 26))'; }
 
-need_node() { need "$1" "install Node.js 20 or newer, with npm" has_node; }
+need_node() { need "$1" "install Node.js 26 or newer, with npm" has_node; }
 
 need_wasm() {
-    need "$1" "run 'rustup target add wasm32-unknown-unknown', or install micromamba" \
+    need "$1" "run 'rustup target add wasm32-unknown-unknown'" \
         "$root/client/annals-replica/wasm/compile" --require
 }
 
 need_git() { need "$1" "install git, and run the tests in a clone" git -C "$root" rev-parse HEAD; }
 
-need_python() { need "$1" "install Python 3.11 or newer" python3 -c 'import tomllib'; }
+need_python() { need "$1" "install Python 3.14 or newer" python3 -c 'import sys; sys.exit(sys.version_info < (3, 14))'; }
 
 need_packages() { # WHAT: installs the Python environment, and puts it on the PATH
-    need "$1" "install Python 3.11 or newer with venv (Debian: python3-venv)" python3 -c 'import ensurepip, tomllib'
+    local version
+    version=$(<"$root/.python-version")
+    need "$1" "install Python $version with venv" "python$version" -c 'import ensurepip'
     need "$1" "install the Python packages with 'tests/support/install python', which needs PyPI" \
         "$root/tests/support/install" python
     PATH=$venv/bin:$PATH

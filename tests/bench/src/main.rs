@@ -133,7 +133,7 @@ struct Run {
     batch: u64,
     /// Also run baseline databases on the same data and queries, and print a table of ratios.
     /// The available ones are installed first: Datalevin (pip; includes Java), Datomic
-    /// (Maven and Java 17), DuckDB (pip), SQLite (Python's), etcd (Go), Zero (npm; Node.js 22 and
+    /// (Maven and Java 25), DuckDB (pip), SQLite (Python's), etcd (Go), Zero (npm; Node.js 22 and
     /// PostgreSQL)
     #[arg(long)]
     opponents: bool,
