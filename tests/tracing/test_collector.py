@@ -86,6 +86,18 @@ def expect(folder: Path, trace: int, names: list[str]) -> None:
             print(f"{begin:7.2f} {end:7.2f} ms  {span['service']:18} {'  ' * depth}{span['name']} {attributes(span)}")
 
 
+def cold_query(folder: Path, cluster: Servers, client: Servers, trace: int) -> list[str]:
+    """Runs a query after a restart without a warm-up, when the caches are empty. Returns the names of its spans."""
+    cluster.stop()
+    cluster.start_dev("--nodes=3", "--peers=3", "--set=tracing.sample_ratio=1", "--set=loading.warm_up_seconds=0")
+    client.annals("log-level", "error")
+    client.annals("query", "shop", QUERY, TRACEPARENT=traceparent(trace))
+    expect(folder, trace, ["wait for basis", "plan", "execute", "stream"])
+    spans = [span for _, span in tree(spans_of(folder, trace))]
+    assert sum(int(attributes(span).get("annals.segments.store", 0)) for span in spans) > 0
+    return [span["name"] for span in spans]
+
+
 @pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "tls"])
 @pytest.mark.parametrize("protocol", ["grpc", "http/protobuf"])
 def test_traces_reach_the_collector(tmp_path: Path, protocol: str, has_tls: bool) -> None:
@@ -114,12 +126,8 @@ def test_traces_reach_the_collector(tmp_path: Path, protocol: str, has_tls: bool
         # A backup begins with an index job.
         client.annals("backup", "shop", folder / "backup")
 
-        # After a restart without a warm-up, the caches are empty.
-        cluster.stop()
-        cluster.start_dev("--nodes=3", "--peers=3", "--set=tracing.sample_ratio=1", "--set=loading.warm_up_seconds=0")
-        client.annals("log-level", "error")
-        client.annals("query", "shop", QUERY, TRACEPARENT=traceparent(2))
-        expect(folder, 2, ["wait for basis", "plan", "execute", "segment fetch", "stream"])
+        # Only a wait is a `segment fetch`, and a read-ahead from a local disk can end before the query needs it.
+        assert any("segment fetch" in cold_query(folder, cluster, client, trace) for trace in range(2, 22))
         # Without trace context, the request id in an error finds the trace.
         failed = client.run("query", "shop", QUERY.replace("name", "age"), TRACEPARENT="")
         assert failed.returncode != 0

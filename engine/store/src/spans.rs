@@ -1,6 +1,6 @@
 //! Segment reads in the trace of a sampled request.
 //!
-//! A read that misses the memory cache gets a `segment fetch` span, up to a limit, and all reads are counted by tier.
+//! A read that waits for a segment gets a `segment fetch` span, up to a limit, and all reads are counted by tier.
 //! Only the thread that calls [`trace_reads`] is observed.
 
 use std::cell::Cell;
