@@ -14,7 +14,7 @@ use rustls::pki_types::{
 };
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::{AnyRef, Decode, Encode, Reader, SliceReader};
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, NameConstraints, SubjectAltName};
 use x509_cert::{Certificate, Version};
@@ -66,12 +66,12 @@ impl Roots {
     ) -> bool {
         let own = certificate.tbs_certificate();
         let has_issued = |issuer: &Certificate| {
-            let signed = own.to_der().ok().zip(certificate.signature().as_bytes());
+            let signed = signed_part(encoded).zip(certificate.signature().as_bytes());
             let algorithms = provider.signature_verification_algorithms.all;
             issuer.tbs_certificate().subject() == own.issuer()
                 && !constrains_names(issuer)
                 && signed
-                    .is_some_and(|(message, signature)| has_signed(issuer, algorithms, &message, signature))
+                    .is_some_and(|(message, signature)| has_signed(issuer, algorithms, message, signature))
         };
         match self.listed.contains(encoded) {
             true => own.issuer() == own.subject() || !self.has_revocations,
@@ -196,6 +196,11 @@ fn has_signed(
     })
 }
 
+/// The bytes that the issuer has signed. Encoding the parsed certificate can give others, such as another form of a time.
+fn signed_part(certificate: &[u8]) -> Option<&[u8]> {
+    SliceReader::new(AnyRef::from_der(certificate).ok()?.value()).ok()?.tlv_bytes().ok()
+}
+
 fn parse(certificate: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {
     Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)
 }
@@ -230,4 +235,33 @@ fn has_name(certificate: &Certificate, name: &ServerName<'_>, mut counts_common_
     let mut parts = certificate.tbs_certificate().subject().iter();
     counts_common_name
         && parts.find(|part| part.oid == COMMON_NAME).is_some_and(|part| matches(part.value.value()))
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_STANDARD, Engine};
+
+    use super::*;
+
+    // Both have version 1, and are valid from 2024 to 2124. The start is a GeneralizedTime instead of the usual UTCTime.
+    const ROOT: &str = "MIHEMHgCAQEwBQYDK2VwMA0xCzAJBgNVBAMMAmNhMCIYDzIwMjQwMTAxMDAwMDAwWhgPMjEyNDAxMDEwMDAwMDBaMA0xCzAJ\
+        BgNVBAMMAmNhMCowBQYDK2VwAyEA1wXsb0/z52nSsZobs+sqNtMg2/NmxVo5CxX0J8xRW30wBQYDK2VwA0EAmoObmLcAPFCq\
+        rv8L1wI7o/sxSHuAo7X5aMtZ3b08qOOt09ACKx6CG/quphLlTwUuZcFzpFIsYJ1KjsCnmDrvDQ==";
+    const ISSUED: &str = "MIHLMH8CAQEwBQYDK2VwMA0xCzAJBgNVBAMMAmNhMCIYDzIwMjQwMTAxMDAwMDAwWhgPMjEyNDAxMDEwMDAwMDBaMBQxEjAQ\
+        BgNVBAMMCWxvY2FsaG9zdDAqMAUGAytlcAMhAGmSDw/4mN1R/BhTK6DGtKgBjHHje0WZpSVDkCrdevbTMAUGAytlcANBAIO2\
+        GJuZJm7PooawbdiEmEwztD9W2tScQ+ScePC5rh+LgdeCLI8AwTn0M7oTIto9ZNI0yNS7sD2kPIFAXyb4ZwQ=";
+
+    #[test]
+    fn the_signature_of_a_version_1_certificate_covers_its_original_bytes() {
+        let [root, mut issued] = [ROOT, ISSUED].map(|text| BASE64_STANDARD.decode(text).unwrap());
+        #[expect(deprecated, reason = "ring is the only cryptography library")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let roots = Roots::new(vec![root.into()], Vec::new(), &provider).unwrap();
+        let is_trusted =
+            |bytes: &[u8]| roots.trust_directly(&bytes.into(), &parse(&bytes.into()).unwrap(), &provider);
+        assert!(is_trusted(&issued));
+        let name = memchr::memmem::find(&issued, b"localhost").unwrap();
+        issued[name] = b'v';
+        assert!(!is_trusted(&issued));
+    }
 }
