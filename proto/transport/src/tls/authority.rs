@@ -77,7 +77,7 @@ impl Authority {
                 .hint("choose another directory; a new CA would invalidate all issued certificates"));
         }
         fs::create_dir_all(folder).map_err(|error| storage(folder, &error))?;
-        let key = KeyPair::generate().map_err(made)?;
+        let key = new_key()?;
         write_secret(&folder.join(CA_KEY), &key.serialize_pem())?;
         Self::certify_itself(folder, cluster, key)
     }
@@ -163,7 +163,7 @@ impl Authority {
         }
         fs::create_dir_all(folder).map_err(|error| storage(folder, &error))?;
         let files = self.files(folder, stem);
-        let key = KeyPair::generate().map_err(made)?;
+        let key = new_key()?;
         let certificate = leaf(identity, hosts, self.life)?.signed_by(&key, &self.issuer).map_err(made)?;
         write_secret(&files.key, &key.serialize_pem())?;
         write_public(&files.cert, &certificate.pem())?;
@@ -328,9 +328,35 @@ fn made(error: rcgen::Error) -> Error {
     Error::new(Code::Internal, format!("cannot generate a certificate: {error}"))
 }
 
+/// The default of rcgen is P-384, with which every handshake is far slower in ring.
+fn new_key() -> Result<KeyPair, Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(made)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn handshakes_use_the_fast_curves() {
+        assert_eq!(new_key().unwrap().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+
+        let directory = tempfile::tempdir().unwrap();
+        let (authority, identity) =
+            (Authority::create(directory.path(), "shop").unwrap(), Identity::node("shop", "peer-1").unwrap());
+        let own =
+            crate::TlsIdentity::load(authority.issue(&identity, &[], directory.path(), "peer-1").unwrap())
+                .unwrap();
+        let mut client =
+            rustls::ClientConnection::new(own.client_config(), "localhost".try_into().unwrap()).unwrap();
+        let mut server = rustls::ServerConnection::new(own.server_config().unwrap().0).unwrap();
+        let mut hello = Vec::new();
+        client.write_tls(&mut hello).unwrap();
+        server.read_tls(&mut &hello[..]).unwrap();
+        server.process_new_packets().unwrap();
+        assert_eq!(server.handshake_kind(), Some(rustls::HandshakeKind::Full));
+        assert_eq!(server.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519);
+    }
 
     #[test]
     fn a_new_certificate_can_have_the_names_of_the_one_that_it_replaces() {
