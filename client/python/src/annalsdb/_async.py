@@ -220,7 +220,7 @@ class AsyncView(Handle):
         return (_AsyncTxView if source.tx else AsyncView)(self._pool, source)
 
 
-class AsyncDatabase(AsyncView, Generic[F]):
+class AsyncDatabase(AsyncView, Generic[F]):  # noqa: UP046 (F is covariant)
     """A database: a view of its present state that also commits transactions."""
 
     @property
@@ -355,7 +355,7 @@ class _AsyncTxView(AsyncView):
         return AsyncView(self._pool, self._source.pinned()).entity(entity, timeout=timeout)
 
 
-class AsyncTx(_AsyncTxView, Generic[F]):
+class AsyncTx(_AsyncTxView, Generic[F]):  # noqa: UP046 (F is covariant)
     """A transaction of `AsyncDatabase.run_transaction`: one snapshot and its own writes, until the function returns."""
 
     def __init__(self, pool: Pool, source: Source, state: TxState) -> None:

@@ -28,7 +28,7 @@ from annalsdb._warnings import AnnalsWarning
 _MAX_UNSHARED_SESSIONS = 32
 
 
-class LiveSession(Generic[F]):
+class LiveSession(Generic[F]):  # noqa: UP046 (F is covariant)
     """One stream that carries subscriptions and transactions, and reconnects automatically.
 
     Create one with `Database.live`, and close it when you are done. Threads can share it.

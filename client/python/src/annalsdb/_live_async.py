@@ -22,7 +22,7 @@ from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning
 
 
-class AsyncLiveSession(Generic[F]):
+class AsyncLiveSession(Generic[F]):  # noqa: UP046 (F is covariant)
     """One stream that carries subscriptions and transactions, and reconnects automatically.
 
     Create one with `AsyncDatabase.live`, and close it when you are done. Tasks can share it.

@@ -210,7 +210,7 @@ class View(Handle):
         return Rows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
 
 
-class Database(View, Generic[F]):
+class Database(View, Generic[F]):  # noqa: UP046 (F is covariant)
     """A database: a view of its present state that also commits transactions."""
 
     @property
@@ -341,7 +341,7 @@ class Database(View, Generic[F]):
         return _run(self._pool, self._source.sync(t, timeout))
 
 
-class Tx(View, Generic[F]):
+class Tx(View, Generic[F]):  # noqa: UP046 (F is covariant)
     """A transaction of `Database.run_transaction`: one snapshot and its own writes, until the function returns."""
 
     def __init__(self, pool: Pool, source: Source, state: TxState) -> None:
