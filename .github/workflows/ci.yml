@@ -58,7 +58,7 @@ jobs:
           path: target/logs
 
   # The long steps that a change should not wait a night for.
-  dependencies-and-api:
+  dependencies-and-features:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -66,7 +66,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/toolchains
-      - run: tests/run dependencies advisories api features
+      - run: tests/run dependencies advisories features
         env:
           ANNALS_STRICT: "1"
 

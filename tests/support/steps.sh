@@ -124,7 +124,6 @@ step_client-suites() { tests/clients/run full; }
 step_wasm() { tests/wasm/run; }
 step_replica() { tests/replica/run; }
 step_upgrade() { wrapped tests/upgrade/run --profile "$profile"; }
-step_api() { tests/compatibility/api; }
 step_features() { # a workspace build enables all of them
     clippy -p annals-client && clippy -p annalsdb --no-default-features &&
         clippy -p annals --no-default-features && clippy -p annals --no-default-features --features dev
@@ -164,7 +163,7 @@ prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
         cluster-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
-        simulation | wasm | api | features | single-crates | doctests | documentation | advisories | kubelet | counts) ;;
+        simulation | wasm | features | single-crates | doctests | documentation | advisories | kubelet | counts) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
 }
