@@ -1,7 +1,7 @@
 //! The cluster version that a process supports, which its channels state in the `user-agent` header.
 
 /// The latest cluster version that this build supports.
-pub const CLUSTER_VERSION: u32 = 5;
+pub const CLUSTER_VERSION: u32 = 6;
 
 /// The first cluster version that has access rules.
 pub(super) const RULES_VERSION: u32 = 2;
