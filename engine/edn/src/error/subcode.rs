@@ -24,6 +24,12 @@ pub enum Subcode {
     StrictWarning,
     /// A serializable transaction patches an attribute of which it has read only a part.
     TruncatedRead,
+    /// Two calls of one transaction depend on each other, so one of them would be lost.
+    CallConflict,
+    /// A change would give a credential access that the request does not name.
+    AccessWidened,
+    /// A backup or a copy is unfinished, or does not say which access rules apply.
+    BackupIncomplete,
 }
 
 /// A code or a subcode, as users see it.
@@ -43,7 +49,7 @@ pub struct CodeInfo {
 impl Subcode {
     /// The detail of an error that holds the name of its subcode.
     pub const DETAIL: &'static str = "code";
-    const ALL: [Subcode; 9] = [
+    const ALL: [Subcode; 12] = [
         Subcode::TransactionConflict,
         Subcode::EntityNotFound,
         Subcode::ReferenceNotFound,
@@ -53,6 +59,9 @@ impl Subcode {
         Subcode::NotRevertible,
         Subcode::StrictWarning,
         Subcode::TruncatedRead,
+        Subcode::CallConflict,
+        Subcode::AccessWidened,
+        Subcode::BackupIncomplete,
     ];
 
     /// Looks up a subcode by its stable name.
@@ -71,7 +80,10 @@ impl Subcode {
             Subcode::NestedCommit
             | Subcode::NotRevertible
             | Subcode::StrictWarning
-            | Subcode::TruncatedRead => Code::InvalidArgument,
+            | Subcode::TruncatedRead
+            | Subcode::AccessWidened
+            | Subcode::BackupIncomplete => Code::InvalidArgument,
+            Subcode::CallConflict => Code::DatomsConflict,
         }
     }
 
@@ -139,6 +151,27 @@ impl Subcode {
                 meaning: "A serializable transaction patches an attribute of which it has read only the first 1,000 values.",
                 remedy: "The patch would retract the others. Pull the attribute with `:limit nil`, or change single \
                          values with `:db/add` and `:db/retract`.",
+            },
+            Subcode::CallConflict => CodeInfo {
+                name: "CALL_CONFLICT",
+                kind: Kind::Incorrect,
+                meaning: "A call of a stored function reads or changes what another part of the same transaction changes. \
+                          All calls read the state before the transaction, so an update would be lost.",
+                remedy: "Send each call as its own transaction. To commit them atomically, make each call a separate \
+                         write of a serializable transaction, in which a write sees the earlier ones.",
+            },
+            Subcode::AccessWidened => CodeInfo {
+                name: "ACCESS_WIDENED",
+                kind: Kind::Incorrect,
+                meaning: "The request would give a credential access that it does not name, for example by lifting a policy.",
+                remedy: "The message names the grants. Change or remove them first, or confirm the change as the hint shows.",
+            },
+            Subcode::BackupIncomplete => CodeInfo {
+                name: "BACKUP_INCOMPLETE",
+                kind: Kind::Incorrect,
+                meaning: "A backup or a copy is unfinished, or does not record the access rules that a restore needs.",
+                remedy: "Repeat the command that wrote it. For a backup without access rules, specify the rules as the \
+                         hint shows.",
             },
         }
     }
