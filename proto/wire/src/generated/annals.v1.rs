@@ -4135,6 +4135,13 @@ pub enum ErrorCode {
     StrictWarning = 137,
     /// A serializable transaction patches an attribute of which it has read only the first 1,000 values.
     TruncatedRead = 138,
+    /// A call of a stored function reads or changes what another part of the same transaction changes. All calls read the
+    /// state before the transaction, so an update would be lost.
+    CallConflict = 139,
+    /// The request would give a credential access that it does not name, for example by lifting a policy.
+    AccessWidened = 140,
+    /// A backup or a copy is unfinished, or does not record the access rules that a restore needs.
+    BackupIncomplete = 141,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4282,6 +4289,9 @@ impl ErrorCode {
             Self::NotRevertible => "ERROR_CODE_NOT_REVERTIBLE",
             Self::StrictWarning => "ERROR_CODE_STRICT_WARNING",
             Self::TruncatedRead => "ERROR_CODE_TRUNCATED_READ",
+            Self::CallConflict => "ERROR_CODE_CALL_CONFLICT",
+            Self::AccessWidened => "ERROR_CODE_ACCESS_WIDENED",
+            Self::BackupIncomplete => "ERROR_CODE_BACKUP_INCOMPLETE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4426,6 +4436,9 @@ impl ErrorCode {
             "ERROR_CODE_NOT_REVERTIBLE" => Some(Self::NotRevertible),
             "ERROR_CODE_STRICT_WARNING" => Some(Self::StrictWarning),
             "ERROR_CODE_TRUNCATED_READ" => Some(Self::TruncatedRead),
+            "ERROR_CODE_CALL_CONFLICT" => Some(Self::CallConflict),
+            "ERROR_CODE_ACCESS_WIDENED" => Some(Self::AccessWidened),
+            "ERROR_CODE_BACKUP_INCOMPLETE" => Some(Self::BackupIncomplete),
             _ => None,
         }
     }
