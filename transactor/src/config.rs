@@ -5,7 +5,7 @@
 //! node_id = 1                  # default: the number at the end of the host name, plus one
 //! listen = "0.0.0.0:4401"
 //! health_listen = "0.0.0.0:4402" # health probes over plain HTTP; default: none
-//! data_dir = "data"            # default: nothing is persisted
+//! data_dir = "data"
 //! store = "file:///srv/annals" # shared segment store, or s3://bucket; default: a local store in data_dir
 //! serve_bytes_per_second = 0   # rate limit for serving segments to other nodes; 0: unlimited
 //! function_timeout_ms = 0      # time limit for the stored functions of a transaction; 0: unlimited
@@ -78,7 +78,8 @@ pub struct Config {
     /// The host and port for health probes over plain HTTP, if any.
     #[serde(default)]
     pub health_listen: Option<String>,
-    /// The directory for the log and the snapshot. Without it, nothing is persisted.
+    /// The directory for the log and the snapshot. Settings must name one. A program that runs a member in memory removes
+    /// it afterwards.
     #[serde(default)]
     pub data_dir: Option<PathBuf>,
     /// The URL of the directory or bucket that all processes share as their store. Without it, each member stores
@@ -314,7 +315,12 @@ impl Config {
         for (key, file) in [("tls.ca", &mut tls.ca), ("tls.cert", &mut tls.cert), ("tls.key", &mut tls.key)] {
             settings.resolve_path(key, file);
         }
-        config.data_dir.iter_mut().for_each(|dir| settings.resolve_path("data_dir", dir));
+        let Some(data_dir) = &mut config.data_dir else {
+            let message = "data_dir is required, because acknowledged writes must survive a restart";
+            let hint = "set data_dir; for a server that keeps nothing, run 'annals dev --memory'";
+            return Err(Error::new(Code::Config, message).with("field", "data_dir").hint(hint));
+        };
+        settings.resolve_path("data_dir", data_dir);
         config.jwt.resolve_paths(settings);
         config.audit.resolve_paths(settings);
         config.check()?;
@@ -367,11 +373,6 @@ impl Config {
             let message = format!("the memory limit is {limit}, but must be at least {least} MiB");
             let error = Error::new(Code::Config, message).hint("specify a unit, as in \"2GiB\"");
             return Err(error.with("field", "memory.limit"));
-        }
-        if self.of_several() && self.data_dir.is_none() {
-            let message =
-                "data_dir is required in a multi-member cluster: acknowledged writes must survive a restart";
-            return Err(Error::new(Code::Config, message).with("field", "data_dir"));
         }
         if !self.join.is_empty() && (self.bootstrap || !members.is_empty()) {
             let message = "join cannot be combined with members or bootstrap: join is for an existing cluster, but members and bootstrap \
@@ -523,9 +524,12 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_several_that_keeps_nothing_is_refused() {
-        let error = read(&TEXT.replace("data_dir = \"data\"", "")).unwrap_err();
-        assert!(error.message().contains("data_dir"), "{error}");
+    fn every_member_needs_a_data_directory() {
+        let several = TEXT.replace("data_dir = \"data\"", "");
+        for text in [several.replace("{ id = 1, addr = \"a:1\" }, ", ""), several] {
+            let error = read(&text).unwrap_err();
+            assert_eq!(error.detail("field"), Some("data_dir"), "{error}");
+        }
     }
 
     #[test]

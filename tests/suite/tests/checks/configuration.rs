@@ -28,6 +28,7 @@ const KINDS: [Kind; 3] = [
             "cluster_id = 'music'",
             "node_id = 1",
             "listen = '127.0.0.1:0'",
+            "data_dir = 'data'",
             "tls.ca = 'ca.pem'",
             "tls.cert = 'node-1.pem'",
             "tls.key = 'node-1.key'",

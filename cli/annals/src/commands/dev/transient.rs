@@ -124,9 +124,12 @@ fn transactor_of(peer: &annals_peer_server::Config) -> Result<TransactorConfig, 
         format!("cluster_id={}", peer.cluster_id),
         "node_id=1".to_owned(),
         "listen=127.0.0.1:0".to_owned(),
+        "data_dir=unused".to_owned(),
         format!("memory.limit={}", (peer.memory.limit_bytes() / 2).max(MIN_MEMORY_BYTES)),
     ]);
-    TransactorConfig::of(&Settings::default().with_flags(Kind::Transactor, &sets)?)
+    let mut config = TransactorConfig::of(&Settings::default().with_flags(Kind::Transactor, &sets)?)?;
+    config.data_dir = None;
+    Ok(config)
 }
 
 /// Creates the databases as the peer server's node, which has the rights of an admin.

@@ -253,11 +253,7 @@ const TRANSACTOR_KEYS: &[Definition] = &[
     ),
     LISTEN,
     HEALTH_LISTEN,
-    optional(
-        "data_dir",
-        "The directory of the Raft log and its snapshots. If unset, nothing is persisted, and a member of a \
-         multi-member cluster does not start",
-    ),
+    required("data_dir", "The directory of the Raft log and its snapshots"),
     optional(
         "store",
         "The URL of the segment store that all processes share: a directory or a [bucket](operating.md#storage). If \
