@@ -76,7 +76,7 @@ impl Evaluator<'_> {
         purpose: Purpose,
     ) -> Result<Evaluated, Error> {
         let context = Context {
-            now: now_ms,
+            now: crate::fence::clock(request, value, now_ms),
             limits: self.limits,
             functions: self.functions,
             client_id: Some(request.tx_id),

@@ -4,6 +4,7 @@
 //! rejects a resent transaction, the writer therefore commits a *fence*: an empty transaction with the same id, which its
 //! request hash identifies.
 
+use annals_db::Db;
 use annals_edn::{Code, Error, Subcode};
 use annals_wire::internal::{as_final, is_undecided};
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use crate::request::Request;
 /// The request hash of every fence. It is stored, so it never changes.
 const FENCE_HASH: u64 = u64::from_be_bytes(*b"rejected");
 const EMPTY_TRANSACTION: Bytes = Bytes::from_static(b"[]");
+/// The time of a fence that is the first transaction: the start of the year 1.
+const EARLIEST_INSTANT_MS: i64 = -62_135_596_800_000;
 
 /// Returns `author` for a `request` that is, or is not, a resend after an unanswered attempt.
 #[must_use]
@@ -34,6 +37,16 @@ pub fn is_resending(author: &Author) -> bool {
 pub fn fence_for(request: &Request, author: &Author, error: &Error) -> Option<Request> {
     (is_resending(author) && !is_undecided(error))
         .then(|| Request { request_hash: FENCE_HASH, ..Request::new(request.tx_id, EMPTY_TRANSACTION) })
+}
+
+/// The time at which `request` is evaluated on `db`. A fence keeps that of the previous transaction, because a rejection
+/// must not rule out the dates that a program states with `:db/txInstant`.
+pub(crate) fn clock(request: &Request, db: &Db, now_ms: i64) -> i64 {
+    match request.request_hash {
+        FENCE_HASH if db.basis().0 == 0 => EARLIEST_INSTANT_MS,
+        FENCE_HASH => db.last_instant(),
+        _ => now_ms,
+    }
 }
 
 /// Whether the id of `known` belongs to a rejected transaction.

@@ -176,3 +176,20 @@ async fn a_retry_of_what_a_stream_or_a_session_has_left_unknown_gets_a_final_rej
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_final_rejection_does_not_rule_out_past_dates() {
+    let (server, folder) = (Folder::serving(&[]), Folder::empty());
+    let store = annalsdb::connect(&folder.file("store")).await.expect("a store");
+    for client in [server.client(), store] {
+        client.create_database("ledger", Default::default(), false).await.expect("a database");
+        for year in [1950, 2001] {
+            let id = TxId::random();
+            mark_as_resent(&client, id);
+            let rejected = client.transact_as("ledger", BOOK, id, Duration::from_secs(60)).await;
+            assert_eq!(rejected.expect_err("the attribute is unknown").detail("final"), Some("true"));
+            let dated = format!("[{{:db/id \"annals.tx\" :db/txInstant #inst \"{year}-01-01\"}}]");
+            client.transact("ledger", &dated).await.expect("the fence has not advanced the time");
+        }
+    }
+}
