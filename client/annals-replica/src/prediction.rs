@@ -34,7 +34,7 @@ pub(crate) struct Prediction {
 
 impl Default for Predictor {
     fn default() -> Predictor {
-        let actor = Actor { principal: "".into(), claims: Arc::default() };
+        let actor = Actor::new("".into(), Arc::default());
         Predictor { actor, functions: Datalog::default(), ids: Ids::default() }
     }
 }

@@ -21,6 +21,7 @@ mod probe;
 mod provisional;
 pub(crate) mod recording;
 mod restriction;
+mod retractions;
 pub(crate) mod search;
 mod statistics;
 mod tally;
@@ -89,7 +90,7 @@ impl Db {
     }
 
     pub(crate) fn empty_tuned(incarnation: Incarnation, options: Options, tuning: Tuning) -> Db {
-        let indexed = IndexedState { incarnation, options, base: None };
+        let indexed = IndexedState { incarnation, options, base: None, retracted: Arc::default() };
         Db {
             sources: Sources::new(indexed, SchemaHistory::bootstrap(), T(0), tuning),
             filters: None,

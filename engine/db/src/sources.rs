@@ -3,9 +3,10 @@
 //! This is the internal part of a database value, on which scans operate. It does not apply filters and does not depend
 //! on its readers. Clones share everything.
 
+mod retracted_ids;
 pub(crate) mod schema_history;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use rustc_hash::FxHashSet;
 use smallvec::SmallVec;
@@ -18,6 +19,7 @@ use crate::datoms::value::ValueType;
 use crate::novelty::{EventFlags, Layer, LayerView, Tuning};
 use crate::schema::{Cardinality, Schema, bootstrap};
 use crate::segment::Base;
+use retracted_ids::RetractedIds;
 use schema_history::SchemaHistory;
 
 /// The data sources of a database value, and its view.
@@ -40,6 +42,8 @@ pub(crate) struct IndexedState {
     pub(crate) incarnation: Incarnation,
     pub(crate) options: Options,
     pub(crate) base: Option<Base>,
+    /// filled on demand, and passed on to the next root
+    pub(crate) retracted: Arc<Mutex<RetractedIds>>,
 }
 
 impl IndexedState {

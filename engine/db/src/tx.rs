@@ -6,7 +6,9 @@
 //! linear in its size.
 
 mod ahead;
+mod coverage;
 mod delete;
+mod directives;
 mod ensure;
 mod excise;
 mod expand;
@@ -24,12 +26,14 @@ mod references;
 mod refusal;
 mod resolve;
 pub(crate) mod revert;
+mod revival;
 mod sequence;
 mod settle;
 mod temp;
 #[cfg(test)]
 mod tests;
 
+use std::mem::take;
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error};
@@ -64,10 +68,11 @@ pub struct Context<'a> {
 /// Evaluates `tx_data` against `db`. Apply the result to `db` to get the database after the transaction.
 ///
 /// The stages are: forms to operations ([`expand`]); operations to facts about entities ([`resolve`]), plus those of
-/// cascades ([`delete`]); value checks ([`predicates`]); facts to non-redundant datoms ([`settle`]), plus those of new
-/// attributes ([`mint`]) and excisions ([`excise`]); schema checks ([`install`]); checked references ([`references`]);
-/// entity specs ([`ensure`]). Every stage except the last two sees only db-before. O(datoms · log n). Any order of the
-/// forms produces the same datoms or the same error code.
+/// cascades and replaced components ([`delete`]); value checks ([`predicates`]); facts to non-redundant datoms
+/// ([`settle`]); deleted entities ([`revival`]); the datoms of new attributes ([`mint`]) and excisions ([`excise`]); schema
+/// checks ([`install`]); checked references ([`references`]); entity specs ([`ensure`]); existing data under new
+/// constraints ([`coverage`]). Every stage except the last three sees only db-before. O(datoms · log n), unless the
+/// transaction adds a constraint. Any order of the forms produces the same datoms or the same error code.
 ///
 /// # Errors
 /// The reason for the rejection, with its code, the index and path of the form, the attribute and the value.
@@ -98,7 +103,8 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
         ));
     }
     let made = mint::NewAttributes::new();
-    let (expanded, deletions) = expand::expand(db, tx_data, context, &made, caller)?;
+    let (mut expanded, deletions) = expand::expand(db, tx_data, context, &made, caller)?;
+    let (named, directives) = (take(&mut expanded.named), take(&mut expanded.directives));
     let extended = (!made.is_empty()).then(|| db.with_attributes(&made));
     let seen = extended.as_ref().unwrap_or(db);
     let readable = caller.readable(seen);
@@ -130,6 +136,7 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
         // Upsert did not see the hidden entities, so the values that it found to be new may be taken.
         resolved.new_keys.clear();
     }
+    revival::check(readable, named, &directives, &body.datoms, &places)?;
     settle::check_unique(seen, &body.datoms, &resolved.new_keys, &places, caller.guard.is_some())?;
     predicates::check_composites(db, &body.datoms, &places, caller)?;
     mint::install(db, &made, &mut body.datoms)?;
@@ -137,8 +144,12 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
     excise::complete(db, &mut body.datoms, &places, &context.limits)?;
     excise::check_new_tuples(db, &body, &places)?;
     let altered = install::install(db, &mut body, &places)?;
+    if altered.is_some() {
+        install::check_former_names(db, &directives, &places, caller)?;
+    }
     references::check((db, readable), altered.as_ref(), &body, &places, caller.guard.is_some())?;
     let body = Arc::new(body);
     ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, caller)?;
+    coverage::check(db, &body, directives.checked, &places, caller)?;
     Ok(body)
 }

@@ -5,9 +5,10 @@
 //! and size are limited, so parsing takes linear time even on hostile input.
 //!
 //! Modules: [`tree`] (syntax tree), [`reader`] (parsing), [`instant`] (dates and times), [`writer`] (printing),
-//! [`error`] (error kinds and codes), [`mod@render`] (errors with a source excerpt), `warning` (likely mistakes) and
-//! [`suggest`] (spelling suggestions).
+//! [`error`] (error kinds and codes), [`mod@render`] (errors with a source excerpt), `warning` (likely mistakes),
+//! [`suggest`] (spelling suggestions) and `dialect` (the rules for the text of a request).
 
+mod dialect;
 pub mod error;
 mod float;
 pub mod instant;
@@ -19,6 +20,7 @@ pub mod tree;
 mod warning;
 pub mod writer;
 
+pub use dialect::Dialect;
 pub use error::{Code, CodeInfo, Error, Kind, Subcode};
 pub use reader::{Forms, is_name, read_all, read_one};
 pub use render::render;

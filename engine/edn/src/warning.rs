@@ -29,15 +29,11 @@ pub enum WarningCode {
     UnknownAttribute,
     /// A part of a pull pattern has no effect.
     IgnoredPullSyntax,
-    /// A transaction adds a fact to a deleted entity.
-    RevivedEntity,
-    /// A patch removes a component from its owner without deleting it.
-    OrphanedComponent,
 }
 
 impl WarningCode {
     /// All codes.
-    pub const ALL: [WarningCode; 11] = [
+    pub const ALL: [WarningCode; 9] = [
         WarningCode::PullTruncated,
         WarningCode::CollapsedDuplicates,
         WarningCode::UnjoinedVariable,
@@ -47,8 +43,6 @@ impl WarningCode {
         WarningCode::NilBinding,
         WarningCode::UnknownAttribute,
         WarningCode::IgnoredPullSyntax,
-        WarningCode::RevivedEntity,
-        WarningCode::OrphanedComponent,
     ];
 
     /// The stable name.
@@ -64,8 +58,6 @@ impl WarningCode {
             WarningCode::NilBinding => "NIL_BINDING",
             WarningCode::UnknownAttribute => "UNKNOWN_ATTRIBUTE",
             WarningCode::IgnoredPullSyntax => "IGNORED_PULL_SYNTAX",
-            WarningCode::RevivedEntity => "REVIVED_ENTITY",
-            WarningCode::OrphanedComponent => "ORPHANED_COMPONENT",
         }
     }
 

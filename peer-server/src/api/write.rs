@@ -33,7 +33,7 @@ impl Api {
         caller: &Caller,
         mut request: v1::TransactRequest,
     ) -> Result<v1::TransactResponse> {
-        let caller = caller.on_behalf_of(&request.caller)?;
+        let caller = caller.sender_of(&request)?;
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
         let response =
             self.writer_of(&caller, &request.database)?.transact(&caller, &mut request, timeout).await?;

@@ -26,7 +26,7 @@ impl Forward {
         request: &mut v1::TransactRequest,
         deadline: Instant,
     ) -> Result<v1::TransactResponse> {
-        request.caller = caller.encode(&request.database);
+        caller.record_in(request);
         self.transact(request, deadline).await.map_err(error_of)
     }
 

@@ -23,7 +23,7 @@ mod token;
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Dialect, Edn, Error};
 use annals_formats::transit::{self, Encoding};
 use annals_transport::Caller;
 use annals_transport::auth::routes::Route;
@@ -85,7 +85,8 @@ impl FrontEnd for Datomic {
             })
             .await?;
             exchange.reroute(route)?;
-            let body = respond(&self.shared.api, exchange.caller()?, request?, Reply::new(encoding)).await?;
+            let caller = exchange.caller()?.clone().with_dialect(Dialect::Compatible);
+            let body = respond(&self.shared.api, &caller, request?, Reply::new(encoding)).await?;
             Ok(whole(content_type(encoding), body))
         })
     }

@@ -38,7 +38,11 @@ impl Author {
         caller.scope().check(database)?;
         let principal = caller.principal();
         Ok(Author {
-            actor: Actor { principal: principal.id().clone(), claims: principal.claims().clone() },
+            actor: Actor {
+                principal: principal.id().clone(),
+                claims: principal.claims().clone(),
+                dialect: caller.dialect(),
+            },
             policy: caller.policy(database),
             finds_scoped: !principal.is_certificate(),
             seal: TokenSeal::of(caller, database),
@@ -112,7 +116,7 @@ impl Author {
     #[doc(hidden)]
     #[must_use]
     pub fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
-        let actor = Actor { principal: principal.into(), claims: Arc::default() };
+        let actor = Actor::new(principal.into(), Arc::default());
         let (policy, seal) = (policy.map(Arc::new), TokenSeal::default());
         Author { actor, policy, finds_scoped: true, seal, resent_hash: None }
     }

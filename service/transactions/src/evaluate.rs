@@ -6,7 +6,7 @@ use std::sync::Arc;
 use annals_db::internal::{attempt_has_missed, outside_attempt};
 use annals_db::schema::built_in::attr;
 use annals_db::{Attribute, Context, Db, EntityId, Functions, Limits, T, TxBody, transact};
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Edn, Error, Span};
 use annals_query::policy::Policies;
 use annals_wire::error_location::in_field;
 use annals_wire::internal::{decode_tx_data, warning_to_wire};
@@ -18,7 +18,7 @@ use crate::author::Author;
 use crate::read_token::with_read_token;
 use crate::request::{DataFormat, Request};
 use crate::serializable::{Writes, locate_in_commit};
-use crate::warnings::{HeldWarnings, transaction_warnings, with_function_warnings};
+use crate::warnings::{HeldWarnings, with_function_warnings};
 
 /// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
 /// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
@@ -82,10 +82,13 @@ impl Evaluator<'_> {
             client_id: Some(request.tx_id),
             request_hash: request.request_hash,
         };
-        let (mut parsed, state) = (Vec::new(), transaction_state(request));
+        let state = transaction_state(request);
+        let mut whole = Span::default();
         let (body, in_functions) = with_function_warnings(|| match request.is_serializable() {
-            true => self.commit(value, state.as_ref(), author, &context, &mut parsed),
-            false => (self.transact(value, request, author, &context, &mut parsed))
+            true => self.commit(value, state.as_ref(), author, &context),
+            false => tx_data(value, request)
+                .inspect(|forms| whole = forms.span)
+                .and_then(|forms| self.transact(value, &forms, author, &context))
                 .map_err(|error| locate(error, request)),
         });
         let body = body.map_err(|error| with_read_token(error, (value.incarnation(), value.basis())))?;
@@ -96,14 +99,11 @@ impl Evaluator<'_> {
         let apply = |before: &Db| {
             let evaluated = Evaluated { after: before.apply(&body)?, body, encoded: encoded.into() };
             if let Some(held) = warnings.filter(|_| !author.is_some_and(Author::has_read_policy)) {
-                let located = |(write, warning)| match &state {
-                    Some(state) => warning_to_wire(&locate_in_commit(warning, state, write)),
-                    None => warning_to_wire(&locate(warning, request)),
+                let located = |warning: Error| match &state {
+                    Some(state) => warning_to_wire(&locate_in_commit(warning.at(whole), state, 0)),
+                    None => warning_to_wire(&locate(warning.at(whole), request)),
                 };
-                let mut found = transaction_warnings((value, &evaluated.after), &evaluated.body, &parsed);
-                let whole = parsed.first().map(|forms| forms.span).unwrap_or_default();
-                found.extend(in_functions.into_iter().map(|warning| (0, warning.at(whole))));
-                held.add(&evaluated, found.into_iter().map(located).collect());
+                held.add(&evaluated, in_functions.into_iter().map(located).collect());
             }
             Ok(evaluated)
         };
@@ -120,12 +120,10 @@ impl Evaluator<'_> {
     fn transact(
         &self,
         value: &Db,
-        request: &Request,
+        tx_data: &Edn,
         author: Option<&Author>,
         context: &Context<'_>,
-        parsed: &mut Vec<Edn>,
     ) -> Result<Arc<TxBody>, Error> {
-        let tx_data = &*parsed.push_mut(tx_data(value, request)?);
         let Some(author) = author else { return transact(value, tx_data, context) };
         self.policies.transact(value, value, tx_data, context, author.actor(), author.policy(), false)
     }
@@ -136,7 +134,6 @@ impl Evaluator<'_> {
         state: Option<&v1::TransactionState>,
         author: Option<&Author>,
         context: &Context<'_>,
-        parsed: &mut Vec<Edn>,
     ) -> Result<Arc<TxBody>, Error> {
         let (Some(state), Some(author)) = (state, author) else {
             return Err(Error::new(
@@ -145,7 +142,7 @@ impl Evaluator<'_> {
             ));
         };
         let writes = Writes::new(self.policies, context, author.actor(), author.policy());
-        writes.commit(value, state, &author.seal, parsed)
+        writes.commit(value, state, &author.seal)
     }
 }
 

@@ -38,5 +38,5 @@ pub mod internal {
     pub use crate::read_token::with_read_token;
     pub use crate::serializable::preview_with_warnings;
     pub use crate::serializable::token::note_truncated;
-    pub use crate::warnings::{HeldWarnings, transaction_warnings, with_function_warnings};
+    pub use crate::warnings::{HeldWarnings, with_function_warnings};
 }

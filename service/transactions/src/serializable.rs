@@ -8,10 +8,9 @@ mod truncated;
 
 use std::sync::Arc;
 
-use annals_db::internal::unrecorded;
 use annals_db::tx::Sequence;
 use annals_db::{Actor, Context, Db, TxBody};
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Error};
 use annals_query::policy::{Policies, Policy, Visibility};
 use annals_wire::error_location::in_field;
 use annals_wire::internal::warning_to_wire;
@@ -21,7 +20,7 @@ pub use conflict::Cause;
 pub use token::{Snapshot, TokenSeal};
 use truncated::{PatchGuard, PatchRecorder};
 
-use crate::warnings::{transaction_warnings, with_function_warnings};
+use crate::warnings::with_function_warnings;
 
 /// The maximum number of writes in one transaction.
 const MAX_WRITES: usize = 1000;
@@ -60,17 +59,6 @@ impl<'a> Writes<'a> {
         seed: u32,
         field: &str,
     ) -> Result<Sequence<'a>, Error> {
-        self.apply_parsing(db, writes, (seed, field), &mut Vec::new())
-    }
-
-    /// As [`Writes::apply`], and adds the forms of each write to `parsed`.
-    fn apply_parsing(
-        &self,
-        db: &'a Db,
-        writes: &[v1::TransactionData],
-        (seed, field): (u32, &str),
-        parsed: &mut Vec<Edn>,
-    ) -> Result<Sequence<'a>, Error> {
         if writes.len() > MAX_WRITES {
             let message =
                 format!("{} writes exceed the maximum of {MAX_WRITES} in one transaction", writes.len());
@@ -80,20 +68,18 @@ impl<'a> Writes<'a> {
         }
         let mut sequence = Sequence::new(db, self.context, seed)?;
         for (at, write) in writes.iter().enumerate() {
-            let applied =
-                sequence.write(|branch, context| self.transact((branch, db), write, context, parsed));
+            let applied = sequence.write(|branch, context| self.transact((branch, db), write, context));
             applied.map_err(|error| locate(error, field, at, write))?;
         }
         Ok(sequence)
     }
 
-    /// Evaluates a commit against `db`, the latest value on the writer. Adds the forms of each write to `parsed`.
+    /// Evaluates a commit against `db`, the latest value on the writer.
     pub(crate) fn commit(
         mut self,
         db: &'a Db,
         state: &v1::TransactionState,
         seal: &TokenSeal,
-        parsed: &mut Vec<Edn>,
     ) -> Result<Arc<TxBody>, Error> {
         let snapshot = seal.open(&state.token)?;
         if let Some(snapshot) = &snapshot {
@@ -105,9 +91,9 @@ impl<'a> Writes<'a> {
         }
         let seed = snapshot.as_ref().map_or(0, Snapshot::seed);
         let body = match &state.writes[..] {
-            [write] => (self.transact((db, db), write, self.context, parsed))
+            [write] => (self.transact((db, db), write, self.context))
                 .map_err(|error| locate(error, COMMIT_FIELD, 0, write))?,
-            writes => self.apply_parsing(db, writes, (seed, COMMIT_FIELD), parsed)?.finish()?,
+            writes => self.apply(db, writes, seed, COMMIT_FIELD)?.finish()?,
         };
         // Its reads saw its own datoms at the t after the snapshot, which another transaction has taken since.
         if snapshot.is_some_and(|snapshot| body.names_transaction_after(snapshot.t)) {
@@ -123,9 +109,8 @@ impl<'a> Writes<'a> {
         (branch, committed): (&Db, &Db),
         write: &v1::TransactionData,
         context: &Context<'_>,
-        parsed: &mut Vec<Edn>,
     ) -> Result<Arc<TxBody>, Error> {
-        let tx_data = &*parsed.push_mut(annals_wire::db::tx_data(branch, write)?);
+        let tx_data = &annals_wire::db::tx_data(branch, write)?;
         let recorder = PatchRecorder::new(context.functions, &self.patch_guard);
         recorder.record(branch, tx_data);
         let context = Context { functions: &recorder, ..*context };
@@ -149,17 +134,12 @@ pub fn preview_with_warnings<'a>(
     writes: &[v1::TransactionData],
     (seed, field): (u32, &str),
 ) -> Result<(Db, Arc<TxBody>, Vec<v1::WarningDetail>), Error> {
-    let mut parsed = Vec::new();
-    let (applied, of_functions) =
-        with_function_warnings(|| evaluator.apply_parsing(db, writes, (seed, field), &mut parsed));
+    let (applied, mut warnings) = with_function_warnings(|| evaluator.apply(db, writes, seed, field));
     let (after, body) = applied?.preview()?;
-    let is_restricted = evaluator.policy.is_some_and(|policy| policy.read.is_some());
-    // The lookups of the checks are not reads of the transaction.
-    let found = (!is_restricted)
-        .then(|| transaction_warnings((&unrecorded(db), &unrecorded(&after)), &body, &parsed));
-    let located = |(at, warning): (usize, Error)| warning_to_wire(&locate(warning, field, at, &writes[at]));
-    let of_functions = of_functions.iter().filter(|_| !is_restricted).map(warning_to_wire);
-    Ok((after, body, of_functions.chain(found.into_iter().flatten().map(located)).collect()))
+    if evaluator.policy.is_some_and(|policy| policy.read.is_some()) {
+        warnings.clear();
+    }
+    Ok((after, body, warnings.iter().map(warning_to_wire).collect()))
 }
 
 /// Attributes an error to write number `at` of a commit.

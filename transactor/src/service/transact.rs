@@ -57,8 +57,8 @@ async fn decide<E: Engine>(
         commit(group, (&call.database, incarnation), author, request.clone(), told, deadline)
     };
     let remote = |channel: Channel, is_resent| {
-        let (caller, resent) = (caller.encode(&call.database), is_resent || call.resent);
-        let call = v1::TransactRequest { caller, resent, ..call.clone() };
+        let mut call = v1::TransactRequest { resent: is_resent || call.resent, ..call.clone() };
+        caller.record_in(&mut call);
         let call = forwarded(call, deadline);
         async move {
             TransactServiceClient::new(channel)
@@ -132,7 +132,7 @@ impl<E: Engine> TransactService for Service<E> {
         let origin = Origin::of(&request)?;
         let request = settled(request, |call| &mut call.answer_bytes);
         let call = timed(request, |call| &mut call.timeout_ms);
-        let caller = origin.caller.on_behalf_of(&call.caller).map_err(|error| to_status(&error))?;
+        let caller = origin.caller.sender_of(&call).map_err(|error| to_status(&error))?;
         let answer = decide(&self.group, &caller, origin.may_forward, &call).await;
         if let Ok(v1::TransactResponse { report: Some(report), .. }) = &answer {
             note_t(report.t);
@@ -146,7 +146,7 @@ impl<E: Engine> TransactService for Service<E> {
     ) -> Result<Response<Self::TransactManyStream>, Status> {
         let (connection, group) = (caller(&request)?, self.group.clone());
         let answers = outcomes(request, &self.backlog, self.draining.clone(), move |call| {
-            let (caller, group) = (connection.on_behalf_of(&call.caller), group.clone());
+            let (caller, group) = (connection.sender_of(&call), group.clone());
             async move {
                 let caller = caller.map_err(|error| to_status(&error))?;
                 decide(&group, &caller, true, &call).await.map_err(|error| to_status(&error))

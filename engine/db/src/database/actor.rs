@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_edn::Edn;
+use annals_edn::{Dialect, Edn};
 
 use super::Db;
 
@@ -13,9 +13,17 @@ pub struct Actor {
     pub principal: Arc<str>,
     /// the claims of its JWT or access key, by name
     pub claims: Arc<[(String, Edn)]>,
+    /// the rules for the text that it has sent
+    pub dialect: Dialect,
 }
 
 impl Actor {
+    /// An actor whose text is native.
+    #[must_use]
+    pub fn new(principal: Arc<str>, claims: Arc<[(String, Edn)]>) -> Actor {
+        Actor { principal, claims, dialect: Dialect::Native }
+    }
+
     /// The value of a claim.
     #[must_use]
     pub fn claim(&self, name: &str) -> Option<&Edn> {
@@ -24,10 +32,11 @@ impl Actor {
 }
 
 impl Db {
-    /// Returns this value as functions see it while they run for `actor`. It shows the same datoms.
+    /// Returns this value as functions see it while they run for `actor`. It shows the same datoms, and functions
+    /// are native whoever calls them.
     #[must_use]
     pub fn acting(&self, actor: &Actor) -> Db {
-        Db { actor: Some(Arc::new(actor.clone())), ..self.clone() }
+        Db { actor: Some(Arc::new(Actor { dialect: Dialect::Native, ..actor.clone() })), ..self.clone() }
     }
 
     /// The actor that was set with [`Db::acting`].

@@ -34,8 +34,12 @@ impl Db {
     #[must_use]
     pub fn open(base: Base) -> Db {
         let (t, root, schemas) = (base.t(), base.root.clone(), SchemaHistory::of_base(&base));
-        let indexed =
-            IndexedState { incarnation: base.incarnation(), options: root.options, base: Some(base) };
+        let indexed = IndexedState {
+            incarnation: base.incarnation(),
+            options: root.options,
+            base: Some(base),
+            retracted: Arc::default(),
+        };
         Db {
             sources: Sources::new(indexed, schemas, t, Tuning::default()),
             filters: None,
@@ -95,9 +99,12 @@ impl Db {
             return Err(Error::new(Code::Diverged, message));
         }
         let schemas = Arc::new(self.sources.schemas.rebased(&base));
-        let options = self.options();
-        let indexed = Arc::new(IndexedState { incarnation: self.incarnation(), options, base: Some(base) });
-        Ok(self.regenerated(indexed, schemas))
+        Ok(self.regenerated(self.indexed_on(base), schemas))
+    }
+
+    fn indexed_on(&self, base: Base) -> Arc<IndexedState> {
+        let IndexedState { incarnation, options, ref retracted, .. } = *self.sources.indexed;
+        Arc::new(IndexedState { incarnation, options, base: Some(base), retracted: retracted.clone() })
     }
 
     fn succeeded_by(&self, adopted: Db) -> Db {
@@ -115,10 +122,8 @@ impl Db {
         let Some(base) = self.base() else { return Ok(self.clone()) };
         let port = Arc::new(CountingPort { port: base.port().clone(), reads: reads.clone() });
         let base = Base::open(base.hash, port)?;
-        let indexed =
-            IndexedState { incarnation: self.incarnation(), options: self.options(), base: Some(base) };
         let mut db = self.clone();
-        db.sources.indexed = Arc::new(indexed);
+        db.sources.indexed = self.indexed_on(base);
         Ok(db)
     }
 

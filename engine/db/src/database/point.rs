@@ -307,7 +307,7 @@ impl Db {
     /// Visits the events with the given prefix in unspecified order, except some that cancel each other. For an entity
     /// and an attribute, AEVT is better than EAVT: its key filters are more selective, and the writer's queries need it
     /// sorted anyway.
-    fn visit_novelty(
+    pub(super) fn visit_novelty(
         &self,
         index: Index,
         window: &Window,

@@ -1,7 +1,9 @@
-//! Deletion of entities: `:db/retractEntity`, and the cascades that follow from it.
+//! Deletion of entities: `:db/retractEntity`, replaced components, and the cascades that follow from both.
 //!
 //! A cascade is decided after tempids are resolved, because the transaction may give the referring entity another target.
 //! It retracts the facts of db-before, so a transaction that also adds to an entity that it cascades to is rejected.
+
+mod replaced;
 
 use std::cmp::Reverse;
 
@@ -43,6 +45,17 @@ pub(super) struct Deletions {
     ahead: FxHashMap<EntityId, Links>,
     /// the cascades are being decided
     is_cascading: bool,
+    /// the positions of the patches that remove components
+    patches: FxHashSet<Place>,
+}
+
+/// Adds retractions to the facts of a resolved transaction, with the checks that stated ones get.
+struct Retractions<'a> {
+    facts: &'a mut Vec<ResolvedFact>,
+    /// the size of `facts`
+    bytes: usize,
+    is_guarded: bool,
+    limits: &'a Limits,
 }
 
 /// What the deletion of one entity reads.
@@ -84,32 +97,44 @@ impl Deletions {
     ) -> Result<()> {
         let mut todo = vec![(root, cause)];
         while let Some((e, cause)) = todo.pop() {
-            if !self.deleted.insert(e) {
-                continue;
+            self.delete_one((db, schema), (e, cause, place), &mut todo, &mut retract)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes `e` unless it is deleted already, and adds its components to `todo`, each with its attribute.
+    fn delete_one<'a>(
+        &mut self,
+        (db, schema): (&Db, &'a Schema),
+        (e, cause, place): (EntityId, Option<AttrId>, Place),
+        todo: &mut Vec<(EntityId, Option<AttrId>)>,
+        retract: &mut impl FnMut(EntityId, &'a Attribute, Value) -> Result<()>,
+    ) -> Result<()> {
+        if !self.deleted.insert(e) {
+            return Ok(());
+        }
+        let Links { facts, referrers } = self.links((db, schema), e, todo)?;
+        if let Some(cause) = cause {
+            let bytes = facts.iter().map(|(_, value)| DATOM_BYTES + value_bytes(value));
+            *self.caused_bytes.entry(cause).or_default() += bytes.sum::<usize>();
+        }
+        for (a, value) in facts {
+            let Some(attribute) = schema.attribute(a) else { continue };
+            if let (true, Value::Ref(part)) = (attribute.component, &value) {
+                todo.push((*part, Some(attribute.id)));
+                self.parts.push((e, *part));
             }
-            let Links { facts, referrers } = self.links((db, schema), e, &todo)?;
-            if let Some(cause) = cause {
-                let bytes = facts.iter().map(|(_, value)| DATOM_BYTES + value_bytes(value));
-                *self.caused_bytes.entry(cause).or_default() += bytes.sum::<usize>();
+            if !matches!(attribute.tuple, Some(TupleKind::Composite(_))) {
+                retract(e, attribute, value)?;
             }
-            for (a, value) in facts {
-                let Some(attribute) = schema.attribute(a) else { continue };
-                if let (true, Value::Ref(part)) = (attribute.component, &value) {
-                    todo.push((*part, Some(attribute.id)));
-                    self.parts.push((e, *part));
-                }
-                if !matches!(attribute.tuple, Some(TupleKind::Composite(_))) {
-                    retract(e, attribute, value)?;
-                }
-            }
-            for (a, referrer, _) in referrers {
-                let Some(attribute) = schema.attribute(a) else { continue };
-                if on_delete(schema, a) == OnDelete::Cascade && referrer.partition() != Partition::TX {
-                    self.cascades.push(Cascade { referrer, a, target: e, place });
-                } else {
-                    *self.caused_bytes.entry(a).or_default() += DATOM_BYTES + value_bytes(&Value::Ref(e));
-                    retract(referrer, attribute, Value::Ref(e))?;
-                }
+        }
+        for (a, referrer, _) in referrers {
+            let Some(attribute) = schema.attribute(a) else { continue };
+            if on_delete(schema, a) == OnDelete::Cascade && referrer.partition() != Partition::TX {
+                self.cascades.push(Cascade { referrer, a, target: e, place });
+            } else {
+                *self.caused_bytes.entry(a).or_default() += DATOM_BYTES + value_bytes(&Value::Ref(e));
+                retract(referrer, attribute, Value::Ref(e))?;
             }
         }
         Ok(())
@@ -159,7 +184,8 @@ impl Deletions {
         }
     }
 
-    /// Adds the facts of all cascades to `resolved`. A reference that the transaction retracts or replaces causes none.
+    /// Adds the facts of replaced components and of all cascades to `resolved`. A reference that the transaction retracts
+    /// or replaces causes no cascade.
     ///
     /// # Errors
     /// `DATOMS_CONFLICT`, `TX_TOO_LARGE`, `POLICY_DENIED`, `RESET_TX_INSTANT`, and store errors.
@@ -169,14 +195,14 @@ impl Deletions {
         resolved: &mut Resolved,
         (caller, limits): (&Caller<'_>, &Limits),
     ) -> Result<()> {
+        self.delete_replaced(db, resolved, caller, limits)?;
         if self.cascades.is_empty() {
             return Ok(());
         }
         self.is_cascading = true;
-        let (schema, facts, mut applied) = (db.schema(), &mut resolved.facts, Vec::new());
-        let (mut retracted, mut replaced, mut bytes) = (FxHashSet::default(), FxHashMap::default(), 0);
-        for fact in facts.iter() {
-            bytes += DATOM_BYTES + value_bytes(&fact.v);
+        let (schema, mut applied) = (db.schema(), Vec::new());
+        let (mut retracted, mut replaced) = (FxHashSet::default(), FxHashMap::default());
+        for fact in &resolved.facts {
             let Value::Ref(target) = fact.v else { continue };
             if !fact.added {
                 retracted.insert((fact.e, fact.a, target));
@@ -184,6 +210,7 @@ impl Deletions {
                 replaced.insert((fact.e, fact.a), target);
             }
         }
+        let mut retractions = Retractions::new(&mut resolved.facts, caller, limits);
         while let Some(cascade @ Cascade { referrer, a, target, place }) = self.cascades.pop() {
             // The deletion of the referrer retracts its reference too, but does not detach it.
             let is_detached = retracted.contains(&(referrer, a, target)) && !self.deleted.contains(&referrer);
@@ -192,15 +219,7 @@ impl Deletions {
             }
             applied.push(cascade);
             self.walk((db, schema), (referrer, Some(a), place), |e, attribute, v| {
-                caller.guard.map_or(Ok(()), |_| check_attribute(attribute))?;
-                if attribute.id == attr::TX_INSTANT && e.partition() == Partition::TX {
-                    let message =
-                        format!("a cascade cannot delete the transaction {e}, which is a component");
-                    return Err(Error::new(Code::ResetTxInstant, message).with("entity", e));
-                }
-                bytes += DATOM_BYTES + value_bytes(&v);
-                facts.push(ResolvedFact { e, a: attribute.id, v, added: false, place });
-                limits.check_size(facts.len(), bytes)
+                retractions.push(e, attribute, v, place)
             })
             .map_err(|error| resolved.paths.placed(db, self.with_cause(schema, error), place, None))?;
         }
@@ -255,6 +274,26 @@ impl Deletions {
             .with("attribute", name)
             .hint(format!("first {step}, in several transactions; or delete fewer entities at once"));
         error.details().iter().fold(named, |named, (detail, value)| named.with(detail.clone(), value))
+    }
+}
+
+impl<'a> Retractions<'a> {
+    fn new(facts: &'a mut Vec<ResolvedFact>, caller: &Caller<'_>, limits: &'a Limits) -> Retractions<'a> {
+        let bytes = facts.iter().map(|fact| DATOM_BYTES + value_bytes(&fact.v)).sum();
+        Retractions { facts, bytes, is_guarded: caller.guard.is_some(), limits }
+    }
+
+    fn push(&mut self, e: EntityId, attribute: &Attribute, v: Value, place: Place) -> Result<()> {
+        if self.is_guarded {
+            check_attribute(attribute)?;
+        }
+        if attribute.id == attr::TX_INSTANT && e.partition() == Partition::TX {
+            let message = format!("a cascade cannot delete the transaction {e}, which is a component");
+            return Err(Error::new(Code::ResetTxInstant, message).with("entity", e));
+        }
+        self.bytes += DATOM_BYTES + value_bytes(&v);
+        self.facts.push(ResolvedFact { e, a: attribute.id, v, added: false, place });
+        self.limits.check_size(self.facts.len(), self.bytes)
     }
 }
 

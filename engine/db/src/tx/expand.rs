@@ -4,6 +4,7 @@
 mod ahead;
 mod call;
 mod declare;
+mod directive;
 mod function;
 mod map;
 mod patch;
@@ -12,7 +13,7 @@ mod revert;
 
 use std::collections::BTreeMap;
 
-use annals_edn::{Code, Edn, Error, Keyword, Node};
+use annals_edn::{Code, Dialect, Edn, Error, Keyword, Node};
 
 use crate::Result;
 use crate::database::Db;
@@ -305,6 +306,19 @@ impl<'a> Expander<'a> {
     fn deeper(&mut self) -> Result<()> {
         self.nesting += 1;
         self.context.limits.check_nesting(self.nesting)
+    }
+
+    /// The rules for the current form.
+    fn dialect(&self) -> Dialect {
+        self.out.paths.dialect_at(self.here.place, self.caller.actor)
+    }
+
+    /// Records that `form` has named `e`, unless it is a lookup ref, which proves that the entity exists.
+    fn note_named(&mut self, e: EntityId, form: &Edn) {
+        let is_lookup_ref = matches!(form.node, Node::Vector(_) | Node::List(_));
+        if !is_lookup_ref && self.out.named.last() != Some(&e) && self.dialect() == Dialect::Native {
+            self.out.named.push(e);
+        }
     }
 
     fn own_entity(&self) -> EntityId {

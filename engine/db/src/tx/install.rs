@@ -20,6 +20,7 @@ use crate::transaction::TxBody;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
 use crate::tx::{principal, settle};
+pub(super) use names::check_former_names;
 
 /// Validates the schema changes in `body`, and adds the derived `:db.install/…` and `:db.alter/…` facts. Returns
 /// the new schema, if there is one.

@@ -7,6 +7,7 @@ use rustc_hash::FxHashMap;
 
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
+use crate::tx::directives::Directives;
 use crate::tx::limits::Allowance;
 use crate::tx::paths::{Paths, Place};
 use crate::tx::temp::{Temp, Temps};
@@ -71,6 +72,9 @@ pub(super) struct Expanded {
     pub(super) ensures: Vec<Ensure<Subject>>,
     pub(super) replaced: Replaced,
     pub(super) allowance: Allowance,
+    /// the entities that native forms name by an id or an ident, and that may therefore be deleted
+    pub(super) named: Vec<EntityId>,
+    pub(super) directives: Directives,
     pub(super) paths: Paths,
 }
 

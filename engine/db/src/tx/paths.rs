@@ -4,14 +4,14 @@
 //! Paths share their prefixes. An operation at the top level of a form needs no path, because it already records its
 //! attribute.
 
-use annals_edn::{Error, Keyword};
+use annals_edn::{Dialect, Error, Keyword};
 
-use crate::database::Db;
+use crate::database::{Actor, Db};
 use crate::datoms::id::AttrId;
 use crate::tx::refusal::attribute_name;
 
 /// A position in the tx-data: a form, or a part of one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Place(u32);
 
 /// One step of a path.
@@ -60,6 +60,17 @@ impl Paths {
             at = outer;
         }
         at.0
+    }
+
+    /// The rules for the form at `place`. The dialect of `sender` does not cover what a stored function returns.
+    pub(super) fn dialect_at(&self, place: Place, sender: Option<&Actor>) -> Dialect {
+        let mut steps = std::iter::successors(self.outer(place), |(outer, _)| self.outer(*outer));
+        match sender.map(|sender| sender.dialect) {
+            Some(Dialect::Compatible) if !steps.any(|(_, step)| matches!(step, Step::Call(_))) => {
+                Dialect::Compatible
+            }
+            _ => Dialect::Native,
+        }
     }
 
     fn outer(&self, place: Place) -> Option<(Place, &Step)> {

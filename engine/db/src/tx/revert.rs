@@ -25,6 +25,7 @@ use crate::tx::ahead::check_each;
 use crate::tx::functions::Caller;
 use crate::tx::guard::Guard;
 use crate::tx::settle::{self, members};
+pub(super) use past::may_have_dropped_facts;
 
 /// What a revert does if its transaction has changed the schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

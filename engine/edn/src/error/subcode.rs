@@ -8,7 +8,7 @@ use super::{Code, Kind};
 pub enum Subcode {
     /// Something that a serializable transaction has read has changed.
     TransactionConflict,
-    /// The entity of a `:db/patch`, or the transaction of a `:db/revert`, does not exist.
+    /// The entity of a write, or the transaction of a `:db/revert`, does not exist.
     EntityNotFound,
     /// A checked reference has no target of the required kind.
     ReferenceNotFound,
@@ -99,8 +99,8 @@ impl Subcode {
             Subcode::EntityNotFound => CodeInfo {
                 name: "ENTITY_NOT_FOUND",
                 kind: Kind::NotFound,
-                meaning: "The entity that the transaction patches, or the transaction that it reverts, does not exist.",
-                remedy: "Check the identifier. To create a missing entity, write an entity map instead of a patch.",
+                meaning: "The entity that the transaction writes to, or the transaction that it reverts, does not exist.",
+                remedy: "Check the identifier. To create an entity, write a map with a tempid. To bring a deleted one back, revert its deletion, or add `[:db/revive e]` to the transaction.",
             },
             Subcode::ReferenceNotFound => CodeInfo {
                 name: "REFERENCE_NOT_FOUND",

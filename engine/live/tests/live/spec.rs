@@ -112,7 +112,7 @@ impl Spec {
 
 impl Lens {
     fn apply(&self, db: &Db, policies: &Policies) -> Result<Db, Error> {
-        let actor = Actor { principal: "jwt:1".into(), claims: [("sub".to_owned(), Edn::long(1))].into() };
+        let actor = Actor::new("jwt:1".into(), [("sub".to_owned(), Edn::long(1))].into());
         let mut db = match self.policy {
             Some(policy) => policies.restrict(db, db, &read_all(policy)?, &actor)?,
             None => db.clone(),

@@ -142,7 +142,7 @@ mod tests {
             db = db.apply(&body).expect("the transaction follows the database");
         }
         let tenant = ("tenant".to_owned(), Edn::string("acme"));
-        db.acting(&Actor { principal: "key:billing".into(), claims: [tenant].into() })
+        db.acting(&Actor::new("key:billing".into(), [tenant].into()))
     }
 
     fn run_query(db: &Db, query: &str) -> Result<Edn, Error> {

@@ -111,7 +111,7 @@ fn history(random: &mut Random) -> Db {
 }
 
 fn restricted(db: &Db) -> Db {
-    let actor = Actor { principal: "key:auditor".into(), claims: [].into() };
+    let actor = Actor::new("key:auditor".into(), [].into());
     Policies::default()
         .restrict(db, db, &read_all("(row/visible? ?e)").expect("it is valid"), &actor)
         .expect("it is valid")

@@ -52,7 +52,7 @@ pub(crate) fn commit(db: &Db, text: &str) -> Db {
 pub(crate) fn actor(claims: &str) -> Actor {
     let claims = read_one(claims).expect("the claims read");
     let claim = |(name, value): &(Edn, Edn)| (name.to_string()[1..].to_owned(), value.clone());
-    Actor { principal: "key:ana".into(), claims: claims.as_map().expect("a map").iter().map(claim).collect() }
+    Actor::new("key:ana".into(), claims.as_map().expect("a map").iter().map(claim).collect())
 }
 
 pub(crate) fn datoms(db: &Db, range: &Range) -> Vec<Datom> {

@@ -234,7 +234,7 @@ fn many_calls_with_a_high_limit_share_their_paths() {
 fn one_more_named_tenant_does_not_multiply_the_reads_under_a_policy() {
     let db = Shop::new(ORDERS).0;
     let policy = read_all("(order/of? ?e ?claim/tenant)").unwrap();
-    let actor = Actor { principal: "key:shop".into(), claims: [("tenant".into(), Edn::long(1))].into() };
+    let actor = Actor::new("key:shop".into(), [("tenant".into(), Edn::long(1))].into());
     let db = Policies::default().restrict(&db, &db, &policy, &actor).unwrap();
     assert_no_cliff(&db, 1..=6, |count| {
         let others = repeated("[?o# :order/id 1#] [?o# :order/tenant 1]", count - 1);

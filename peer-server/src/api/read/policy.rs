@@ -73,7 +73,7 @@ impl Restriction {
 
 /// A principal as predicates and stored functions see it.
 pub(crate) fn actor_of(principal: &Principal) -> Actor {
-    Actor { principal: principal.id().clone(), claims: principal.claims().clone() }
+    Actor::new(principal.id().clone(), principal.claims().clone())
 }
 
 fn rights_of(caller: &Caller, database: &Database) -> [u8; 8] {

@@ -11,7 +11,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
 use annals_peer::Database;
 use annals_peer::databases::incarnation_of;
 use annals_peer::db::internal::with_cancellable_scans;
-use annals_peer::db::{Db, EntityId, Incarnation, Partition, Point, T};
+use annals_peer::db::{Actor, Db, EntityId, Incarnation, Partition, Point, T};
 pub use annals_results::queries::one_of;
 use annals_transport::{Caller, child_span};
 use annals_wire::error::AS_OF;
@@ -319,7 +319,8 @@ impl<'a> Resolver<'a> {
         self.dependencies.is_volatile |= now.is_none();
         let name = if wanted.speculated.is_empty() { "with" } else { "speculated" };
         let field = format!("{}.{name}", self.within);
-        let speculator = Speculator::new(self.api, actor_of(self.caller.principal()), restriction);
+        let actor = Actor { dialect: self.caller.dialect(), ..actor_of(self.caller.principal()) };
+        let speculator = Speculator::new(self.api, actor, restriction);
         let run = move || speculator.run(&db, &transactions, now, &field);
         let (speculation, warnings) = self.speculate(run).await?;
         self.warnings = warnings;

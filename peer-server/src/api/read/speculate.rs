@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Edn, Error};
 use annals_peer::db::{Actor, Context, Db, EntityId, Limits, TxBody};
 use annals_peer::query::Datalog;
-use annals_transactions::internal::{preview_with_warnings, transaction_warnings, with_function_warnings};
+use annals_transactions::internal::{preview_with_warnings, with_function_warnings};
 use annals_transactions::serializable::{Snapshot, Writes};
 use annals_transport::process::memory::RequestMemory;
 use annals_wire::db::{datoms_of, tx_data};
@@ -98,11 +98,8 @@ impl Speculator {
             let tx_data = tx_data(before, given).map_err(locate)?;
             let (outcome, mut found) = with_function_warnings(|| self.transact(before, &tx_data, now, false));
             let (after, body) = outcome.map_err(locate)?;
-            match is_restricted {
-                true => found.clear(),
-                false => found.extend(
-                    transaction_warnings((before, &after), &body, &[tx_data]).into_iter().map(|it| it.1),
-                ),
+            if is_restricted {
+                found.clear();
             }
             warnings.push(found.into_iter().map(|it| warning_to_wire(&locate(it))).collect());
             speculation.db = after;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Dialect, Error};
 use annals_transport::Caller;
 use annals_transport::front_end::{Exchange, Response};
 use base64::Engine;
@@ -50,7 +50,7 @@ impl Call {
             None => (Format::of_body(&head)?, None),
         };
         Ok(Call {
-            caller: exchange.caller()?.clone(),
+            caller: exchange.caller()?.clone().with_dialect(Dialect::Compatible),
             format: request_format.response(&head)?,
             wants_value: !head.headers.contains_key("no-return-value"),
             is_in_url: encoded.is_some() || parameter("args-id").is_some_and(|id| !id.is_empty()),

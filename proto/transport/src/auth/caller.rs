@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Dialect, Error};
+use annals_wire::v1;
 use bytes::Bytes;
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
@@ -32,6 +33,7 @@ pub struct Caller {
     /// The source of its rights, unless they are fixed.
     pub(super) access: Option<AccessControl>,
     request_id: RequestId,
+    dialect: Dialect,
 }
 
 impl PartialEq for Caller {
@@ -54,14 +56,30 @@ impl Caller {
             Access::Open => Role::Reader,
         };
         let scope = scope_of(&principal, role, route.scope)?;
-        Ok(Self { principal, role, rule: route.scope, scope, access: None, request_id: current_request_id() })
+        Ok(Self {
+            principal,
+            role,
+            rule: route.scope,
+            scope,
+            access: None,
+            request_id: current_request_id(),
+            dialect: Dialect::Native,
+        })
     }
 
     /// The program that embeds a server and calls its operations directly. It is never forwarded.
     #[must_use]
     pub fn in_process(scope: Scope) -> Self {
         let (principal, request_id) = (Arc::new(Principal::in_process()), current_request_id());
-        Self { principal, role: Role::Admin, rule: ScopeRule::Databases, scope, access: None, request_id }
+        Self {
+            principal,
+            role: Role::Admin,
+            rule: ScopeRule::Databases,
+            scope,
+            access: None,
+            request_id,
+            dialect: Dialect::Native,
+        }
     }
 
     /// The caller that the server's middleware attached to a request.
@@ -88,6 +106,18 @@ impl Caller {
     #[must_use]
     pub fn request_id(&self) -> RequestId {
         self.request_id
+    }
+
+    /// The rules for the text of the request.
+    #[must_use]
+    pub fn dialect(&self) -> Dialect {
+        self.dialect
+    }
+
+    /// This caller, for a request that has arrived in a protocol with the rules of `dialect`.
+    #[must_use]
+    pub fn with_dialect(self, dialect: Dialect) -> Self {
+        Self { dialect, ..self }
     }
 
     /// The row-level policy that applies to this request in `database`, if any.
@@ -160,6 +190,22 @@ impl Caller {
         Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..caller })
     }
 
+    /// The original caller of a transaction that this caller has sent. Only a node can name one, and so its dialect.
+    ///
+    /// # Errors
+    /// As [`Caller::on_behalf_of`].
+    pub fn sender_of(&self, request: &v1::TransactRequest) -> Result<Self, Error> {
+        let caller = self.on_behalf_of(&request.caller)?;
+        let is_compatible = request.compatible_dialect && !request.caller.is_empty();
+        Ok(if is_compatible { caller.with_dialect(Dialect::Compatible) } else { caller })
+    }
+
+    /// Names this caller and its dialect in a transaction that is forwarded, whatever the client has put there.
+    pub fn record_in(&self, request: &mut v1::TransactRequest) {
+        request.caller = self.encode(&request.database);
+        request.compatible_dialect = self.dialect == Dialect::Compatible;
+    }
+
     /// The caller that the same request would have on a route for transactions, under the current rules. Its scope is
     /// the databases that the principal can write to, and its policies are those for writes.
     ///
@@ -200,14 +246,14 @@ impl Caller {
     /// Authorizes the same principal and request for another route.
     pub(super) fn on_route(&self, route: &Route) -> Result<Self, Error> {
         let caller = Self::authorize(self.principal.clone(), route)?;
-        Ok(Self { access: self.access.clone(), request_id: self.request_id, ..caller })
+        Ok(Self { access: self.access.clone(), request_id: self.request_id, dialect: self.dialect, ..caller })
     }
 
     /// Authorizes `principal` for the same request.
     pub(super) fn replaced_by(&self, principal: Arc<Principal>) -> Result<Self, Error> {
-        let Self { role, rule, request_id, .. } = *self;
+        let Self { role, rule, request_id, dialect, .. } = *self;
         let scope = scope_of(&principal, role, rule)?;
-        Ok(Self { principal, role, rule, scope, access: self.access.clone(), request_id })
+        Ok(Self { principal, role, rule, scope, access: self.access.clone(), request_id, dialect })
     }
 }
 
@@ -278,6 +324,17 @@ mod tests {
         for uri in [CLERK, "annals://dev/client/root?roles=admin"] {
             let error = writer(uri).on_behalf_of(b"annals://dev/node/1").unwrap_err();
             assert_eq!(error.code(), Code::RoleMissing, "{uri}");
+        }
+    }
+
+    #[test]
+    fn only_a_node_can_forward_a_dialect() {
+        let (node, clerk) = (writer("annals://dev/node/1"), writer(CLERK));
+        let mut request = v1::TransactRequest { compatible_dialect: true, ..Default::default() };
+        assert_eq!(clerk.sender_of(&request).unwrap().dialect(), Dialect::Native);
+        for dialect in [Dialect::Native, Dialect::Compatible] {
+            clerk.clone().with_dialect(dialect).record_in(&mut request);
+            assert_eq!(node.sender_of(&request).unwrap().dialect(), dialect);
         }
     }
 

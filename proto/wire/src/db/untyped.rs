@@ -455,6 +455,8 @@ impl Operation {
                 "db/retract"
                 | "db/patch"
                 | "db/revert"
+                | "db/revive"
+                | "db/checked"
                 | "db/cas"
                 | "db.fn/cas"
                 | "db/retractEntity"

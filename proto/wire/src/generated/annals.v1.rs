@@ -4118,7 +4118,7 @@ pub enum ErrorCode {
     ClusterVersion = 129,
     /// A serializable transaction cannot continue, because something that it has read has changed.
     TxConflict = 130,
-    /// The entity that the transaction patches, or the transaction that it reverts, does not exist.
+    /// The entity that the transaction writes to, or the transaction that it reverts, does not exist.
     EntityNotFound = 131,
     /// A checked reference points to an entity that does not exist, or is not of the required kind.
     ReferenceNotFound = 132,
@@ -10861,6 +10861,10 @@ pub struct TransactRequest {
     /// detail, the outcome remains unknown.
     #[prost(bool, tag = "10")]
     pub resent: bool,
+    /// Set only by nodes, for a transaction that has arrived in the protocol of Datomic or Datahike. It has no effect
+    /// without `caller`.
+    #[prost(bool, tag = "11")]
+    pub compatible_dialect: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactResponse {

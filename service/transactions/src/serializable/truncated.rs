@@ -4,15 +4,13 @@
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use annals_db::identify::entid;
+use annals_db::identify::{entid, ident_text};
 use annals_db::tx::{Call, Function};
 use annals_db::{AttrId, Db, EntityId, Functions, TxBody};
-use annals_edn::{Edn, Error, Keyword, Subcode, Symbol};
+use annals_edn::{Edn, Error, Keyword, Node, Subcode, Symbol};
 use annals_query::internal::{ATTRIBUTE_ID, with_truncated_pulls};
 use annals_query::pull::pattern::DEFAULT_LIMIT;
 use bytes::{Buf, BufMut};
-
-use crate::warnings::patches;
 
 /// A transaction that has truncated this many attributes counts as having truncated all.
 const MAX_ATTRIBUTES: usize = 15;
@@ -92,6 +90,34 @@ impl PatchGuard {
             }
         }
         Ok(())
+    }
+}
+
+/// The attributes of a `:db/patch`, each with the identifier of its entity. Other forms have none.
+fn patches<'a>(db: &'a Db, form: &'a Edn) -> impl Iterator<Item = (&'a Edn, AttrId)> + 'a {
+    let (e, entries) = match form.as_seq() {
+        Some([operation, e, values]) if is_named(db, operation, &["db/patch"]) => (e, values.as_map()),
+        _ => (form, None),
+    };
+    entries.unwrap_or_default().iter().filter_map(move |(key, _)| Some((e, attribute_id(db, key)?)))
+}
+
+fn attribute_id(db: &Db, key: &Edn) -> Option<AttrId> {
+    match &key.node {
+        Node::Str(text) => db.schema().entid(&Keyword::new(text.trim_start_matches(':'))),
+        _ => entid(db, key).ok()?,
+    }?
+    .as_attr()
+}
+
+/// Whether `form` is one of `names`, in any spelling that a transaction accepts.
+fn is_named(db: &Db, form: &Edn, names: &[&str]) -> bool {
+    let is_listed = |name: &Keyword| names.contains(&name.as_str());
+    match &form.node {
+        Node::Keyword(name) => is_listed(name),
+        Node::Str(text) => ident_text(text).as_ref().is_some_and(is_listed),
+        Node::Long(n) => EntityId::from_long(*n).and_then(|e| db.schema().ident(e)).is_some_and(is_listed),
+        _ => false,
     }
 }
 

@@ -141,8 +141,7 @@ impl Loaded {
     /// Returns a function that gives the database for one request, with or without a policy.
     fn reader(&self, is_restricted: bool) -> Result<impl Fn() -> Result<Db>> {
         let (policies, policy) = (Policies::default(), [read_one("(row/visible? ?e ?claim/org)")?]);
-        let actor =
-            Actor { principal: "jwt:auditor".into(), claims: [("org".to_owned(), Edn::string("a"))].into() };
+        let actor = Actor::new("jwt:auditor".into(), [("org".to_owned(), Edn::string("a"))].into());
         Ok(move || {
             Ok(if is_restricted {
                 policies.restrict(&self.db, &self.db, &policy, &actor)?

@@ -166,8 +166,7 @@ fn record(report: &mut Report, read: &str, system: &str, figures: &[Option<Figur
 /// Microseconds per request.
 fn in_process(timing: Timing, db: &Db, read: &Read, policy: Option<&str>, tenants: usize) -> Result<Figure> {
     let claims = [("tenant".to_owned(), Edn::string("t0")), ("sub".to_owned(), Edn::string("u0-0"))];
-    let (policies, actor) =
-        (Policies::default(), Actor { principal: "jwt:u0-0".into(), claims: claims.into() });
+    let (policies, actor) = (Policies::default(), Actor::new("jwt:u0-0".into(), claims.into()));
     let predicates = policy.map(read_one).transpose()?.map(|predicate| [predicate]);
     let arguments = |id: usize| -> Result<[Argument; 2]> {
         let db = match &predicates {

@@ -69,7 +69,7 @@ impl<'a> Target<'a> {
         }
         let caller = client.who_am_i().await.map_err(reason)?;
         let claims = caller.claims.into_iter().filter_map(|it| Some((it.name, read_one(&it.edn).ok()?)));
-        let actor = Arc::new(Actor { principal: caller.principal.into(), claims: claims.collect() });
+        let actor = Arc::new(Actor::new(caller.principal.into(), claims.collect()));
         Ok(Target { client, database, place, actor })
     }
 

@@ -28,6 +28,9 @@ impl Expander<'_> {
             ("db/patch", _) => self.patch(form, args),
             ("db/revert", _) => self.revert(form, args),
             ("db/declare", _) => self.declare(form, args),
+            ("db/revive", _) => self.revive(form, args),
+            ("db/reuse-name", _) => self.reuse_name(form, args),
+            ("db/checked", _) => self.checked(form, args),
             ("db/cas" | "db.fn/cas", [e, a, old, new]) => self.compare_and_swap(e, a, old, new),
             ("db/retractEntity" | "db.fn/retractEntity", [e]) => self.retract_entity(e),
             ("db/cas" | "db.fn/cas" | "db/retractEntity" | "db.fn/retractEntity", _) => {
@@ -70,7 +73,7 @@ impl Expander<'_> {
         Ok(())
     }
 
-    fn existing_subject(&mut self, form: &Edn) -> Result<EntityId> {
+    pub(super) fn existing_subject(&mut self, form: &Edn) -> Result<EntityId> {
         if let Node::Str(text) = &form.node
             && matches!(text.as_ref(), "datomic.tx" | "annals.tx")
         {
@@ -125,6 +128,7 @@ impl Expander<'_> {
         }
         self.compare(subject, attribute, expected.as_ref())
             .map_err(|error| error.with("expected", show(old)))?;
+        self.note_named(subject, e);
         self.push(Subject::Id(subject), attribute, new, true)
     }
 

@@ -65,6 +65,9 @@ impl Expander<'_> {
         }
         let outer = self.about(attribute.id);
         if value.is_nil() || attribute.cardinality == Cardinality::Many {
+            if attribute.component {
+                self.deletions.note_patch(self.here.place);
+            }
             for (old, _) in self.db.values(e, attribute.id)? {
                 self.push(Subject::Id(e), attribute, Object::Value(old), false)?;
             }

@@ -39,6 +39,14 @@ impl<'a> Expander<'a> {
 
     /// The entity position: explicit ids must have been allocated, and lookup refs must resolve.
     pub(super) fn entity(&mut self, form: &Edn) -> Result<Subject> {
+        let subject = self.allocated(form)?;
+        if let Subject::Id(e) = subject {
+            self.note_named(e, form);
+        }
+        Ok(subject)
+    }
+
+    fn allocated(&mut self, form: &Edn) -> Result<Subject> {
         match &form.node {
             Node::Long(n) if *n >= 0 => {
                 let e = explicit(*n, form)?;
@@ -56,7 +64,7 @@ impl<'a> Expander<'a> {
     /// cannot come to refer to somebody else's entity.
     pub(super) fn reference(&mut self, form: &Edn) -> Result<Subject> {
         match &form.node {
-            Node::Long(0..) if self.caller.guard.is_some() => self.entity(form),
+            Node::Long(0..) if self.caller.guard.is_some() => self.allocated(form),
             Node::Long(n) if *n >= 0 => {
                 let e = explicit(*n, form)?;
                 self.db.check_not_expired(e).map(|()| Subject::Id(e))

@@ -87,8 +87,12 @@ impl Expander<'_> {
         for field in revert.fields() {
             let Some(attribute) = self.schema.attribute(field[0].a) else { continue };
             // The former value replaces the present one. Retracting that too would be a contradiction if the two are
-            // decimals that differ only in scale.
-            let replaces = attribute.cardinality == Cardinality::One && !field[0].added;
+            // decimals that differ only in scale. A component is detached instead, because it may be older.
+            let replaces =
+                attribute.cardinality == Cardinality::One && !field[0].added && !attribute.component;
+            if !field[0].added && !self.out.named.is_empty() {
+                self.out.directives.revived.insert(field[0].e);
+            }
             for datom in field.iter().filter(|datom| !(replaces && datom.added)) {
                 self.push(Subject::Id(datom.e), attribute, Object::Value(datom.v.clone()), !datom.added)?;
             }

@@ -1,9 +1,10 @@
 //! Keeps the names in stored functions, entity specs and checked references from changing their meaning.
 //!
 //! A former name resolves to its entity until another one takes it. That would silently point a policy or a constraint at
-//! the wrong attribute, so it is rejected while one of them uses the name.
+//! the wrong attribute, so it is rejected while one of them uses the name. Clients may use it too, so the transaction must
+//! also state that it reuses the name.
 
-use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
+use annals_edn::{Code, Dialect, Edn, Error, Keyword, Node, read_one};
 
 use super::named;
 use crate::Result;
@@ -14,6 +15,8 @@ use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 use crate::transaction::TxBody;
+use crate::tx::directives::Directives;
+use crate::tx::functions::Caller;
 use crate::tx::places::FactPlaces;
 
 /// Checks the idents that `body` takes away from their entities. Reads the functions and specs only if there is one.
@@ -49,6 +52,40 @@ pub(super) fn check(db: &Db, body: &TxBody, places: &FactPlaces) -> Result<()> {
                 .hint(format!("change {user} first, or in the same transaction"));
             return Err(places.of_datom(db, error, datom));
         }
+    }
+    Ok(())
+}
+
+/// Rejects a transaction that gives the former name of a renamed entity to another one, unless it has `:db/reuse-name`.
+///
+/// # Errors
+/// `INVALID_ALTER_ATTRIBUTE`, and store errors.
+pub(in crate::tx) fn check_former_names(
+    db: &Db,
+    directives: &Directives,
+    places: &FactPlaces,
+    caller: &Caller<'_>,
+) -> Result<()> {
+    for fact in places.facts().iter().filter(|fact| fact.added && fact.a == attr::IDENT) {
+        let Value::Keyword(name) = &fact.v else { continue };
+        let Some(holder) = db.schema().entid(name) else { continue };
+        if holder == fact.e
+            || directives.reused_names.contains(name)
+            || places.paths().dialect_at(fact.place, caller.actor) == Dialect::Compatible
+        {
+            continue;
+        }
+        let Some((Value::Keyword(current), _)) = db.values(holder, attr::IDENT)?.pop() else { continue };
+        // A function is replaced by giving its name to another one.
+        if current == *name || !db.values(holder, attr::FN)?.is_empty() {
+            continue;
+        }
+        let message = format!("{name} is a former name of {current}, and clients may still use it for that");
+        let error = Error::new(Code::InvalidAlterAttribute, message).with("ident", name).hint(format!(
+            "at startup, install attributes with :db/declare; to give the name away, add [:db/reuse-name {name}] to the \
+             transaction, or use 'annals schema apply --reuse-name {name}'"
+        ));
+        return Err(places.paths().placed(db, error, fact.place, Some(fact.a)));
     }
     Ok(())
 }

@@ -59,7 +59,7 @@ pub(super) fn find_fact(db: &Db, e: EntityId, mut test: impl FnMut(Datom) -> boo
 }
 
 /// True if the database keeps no history, or an attribute that is older than `t` has ever kept none.
-fn may_have_dropped_facts(db: &Db, t: T) -> Result<bool> {
+pub(in crate::tx) fn may_have_dropped_facts(db: &Db, t: T) -> Result<bool> {
     if !db.options().keep_history {
         return Ok(true);
     }

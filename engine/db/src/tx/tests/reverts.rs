@@ -42,7 +42,7 @@ fn decide_under(world: &World, (read, write): (&Only, &Only), text: &str) -> Res
     let readable = world.db.restricted(Arc::new(read.clone()));
     let permits = |_: &Db, _: (&Db, &Db), datoms: &[Datom]| Ok(datoms.iter().map(&*write.0).collect());
     let guard = Guard { readable: &readable, functions: &[], permits: &permits, explain: false };
-    let (limits, actor) = (world.limits, Actor { principal: "key:test".into(), claims: [].into() });
+    let (limits, actor) = (world.limits, Actor::new("key:test".into(), [].into()));
     let context =
         Context { now: world.now, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
     transact_as(&world.db, &read_one(text)?, &context, &actor, Some(guard))

@@ -129,8 +129,7 @@ impl Shop {
         let recorder = form.get("recorded").map(|_| Arc::new(Recorder::new(1 << 20)));
         let mut db = recorder.clone().map_or_else(|| self.0.clone(), |recorder| self.0.recorded(recorder));
         if let Some(tenant) = form.get("tenant") {
-            let actor =
-                Actor { principal: "key:shop".into(), claims: [("tenant".into(), tenant.clone())].into() };
+            let actor = Actor::new("key:shop".into(), [("tenant".into(), tenant.clone())].into());
             let policy = read_all("(order/of? ?e ?claim/tenant)").expect("it is EDN");
             db = Policies::default().restrict(&db, &db, &policy, &actor).expect("it is valid");
         }

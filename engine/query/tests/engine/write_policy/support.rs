@@ -50,7 +50,7 @@ pub(crate) struct Writer {
 impl Writer {
     pub(crate) fn unrestricted() -> Writer {
         let claims = [("tenant".to_owned(), Edn::string("a"))].into();
-        let actor = Actor { principal: "key:ann".into(), claims };
+        let actor = Actor::new("key:ann".into(), claims);
         Writer {
             actor,
             explain: false,

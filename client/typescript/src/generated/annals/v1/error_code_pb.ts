@@ -944,7 +944,7 @@ export enum ErrorCode {
   TX_CONFLICT = 130,
 
   /**
-   * The entity that the transaction patches, or the transaction that it reverts, does not exist.
+   * The entity that the transaction writes to, or the transaction that it reverts, does not exist.
    *
    * @generated from enum value: ERROR_CODE_ENTITY_NOT_FOUND = 131;
    */

@@ -1,0 +1,167 @@
+//! Rejects assertions about a deleted entity, which would bring it back with only those facts
+//! (docs/design/writing.md#deleted-entities).
+//!
+//! An entity is deleted if it has lost its last fact, and every reference to it from before that. An excision makes it
+//! writable again. An id that never had facts is not deleted, even if it is allocated or referred to.
+
+use std::ops::Bound;
+
+use annals_edn::{Error, Subcode};
+
+use crate::Result;
+use crate::database::Db;
+use crate::database::recording::unrecorded;
+use crate::datoms::compact_sort::CompactSort;
+use crate::datoms::datom::Datom;
+use crate::datoms::id::{EntityId, Partition, T};
+use crate::datoms::order::Index;
+use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
+use crate::schema::bootstrap::attr;
+use crate::segment::attempt::outside_attempt;
+use crate::tx::ahead::check_each;
+use crate::tx::directives::Directives;
+use crate::tx::places::FactPlaces;
+use crate::tx::revert::may_have_dropped_facts;
+use crate::tx::settle::NewEntities;
+
+/// From this many entities on, one scan first tests whether all of their ids are unused, as in an import.
+const MANY_ENTITIES: usize = 64;
+
+/// Checks the entities that the transaction has `named` by an id or an ident. Lookup refs and upserts find only entities
+/// that exist. `readable` is the part of db-before that the caller can read, and `datoms` are sorted.
+///
+/// # Errors
+/// `ENTITY_NOT_FOUND`, and store errors.
+pub(super) fn check(
+    readable: &Db,
+    mut named: Vec<EntityId>,
+    directives: &Directives,
+    datoms: &[Datom],
+    places: &FactPlaces,
+) -> Result<()> {
+    // A replica has only some of the entities that exist.
+    if named.is_empty() || readable.is_replica() {
+        return Ok(());
+    }
+    let fresh = NewEntities::of(readable);
+    named.compact().sort_unstable();
+    named.dedup();
+    named.retain(|&e| {
+        // The retracted value may be a hidden one, which must not affect the outcome.
+        let is_known_to_exist = !readable.is_restricted() && has_retraction(datoms, e);
+        let is_permanent = matches!(e.partition(), Partition::DB | Partition::TX);
+        let is_exempt = is_known_to_exist || is_permanent || fresh.has(e) || directives.revived.contains(&e);
+        !is_exempt && places.of(e).iter().any(|fact| fact.added)
+    });
+    if named.is_empty() {
+        return Ok(());
+    }
+    // These lookups are not reads of a serializable transaction, whose commit repeats them.
+    let db = &unrecorded(readable);
+    let is_unused = named.len() >= MANY_ENTITIES && is_range_unused(db, &named)?;
+    if is_unused && !db.is_restricted() && !drops_history(db)? {
+        return Ok(());
+    }
+    check_each(db, named, |e| {
+        if !is_unused && has_rows(db, &Range::entity(e))? {
+            return Ok(());
+        }
+        // Under a read policy, deleted, hidden and unused ids must look alike.
+        let is_missing = if db.is_restricted() { !has_owner(db, e)? } else { was_deleted(db, e)? };
+        if is_missing {
+            return Err(places.of_entity(db, not_found(db, e), e));
+        }
+        Ok(())
+    })
+}
+
+fn has_retraction(datoms: &[Datom], e: EntityId) -> bool {
+    let start = datoms.partition_point(|datom| datom.e < e);
+    datoms[start..].iter().take_while(|datom| datom.e == e).any(|datom| !datom.added)
+}
+
+/// Whether the history has no row from the first to the last of the ascending `entities`.
+fn is_range_unused(db: &Db, entities: &[EntityId]) -> Result<bool> {
+    let bound = |e: Option<&EntityId>| Bound::Included(Key { e: e.copied(), ..Key::default() });
+    let range = Range { index: Index::Eavt, start: bound(entities.first()), end: bound(entities.last()) };
+    Ok(!has_rows(&db.history(), &range)?)
+}
+
+fn has_rows(db: &Db, range: &Range) -> Result<bool> {
+    let (mut scan, mut batch) = (db.scan_from(range, Columns::E, Direction::Forward, 1), Batch::new(None));
+    while scan.next(&mut batch)? {
+        if batch.rows > 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn has_owner(db: &Db, e: EntityId) -> Result<bool> {
+    let is_component = |a| db.schema().attribute(a).is_some_and(|attribute| attribute.component);
+    Ok(!db.referrers_through(e, is_component)?.is_empty())
+}
+
+/// Whether `e`, which has no facts, was deleted.
+fn was_deleted(db: &Db, e: EntityId) -> Result<bool> {
+    let indexed = last_indexed_retraction(db, e)?;
+    if indexed.is_none() && !(drops_history(db)? && db.has_logged_retraction(e)?) {
+        return Ok(false);
+    }
+    let is_excision = |a| matches!(a, attr::EXCISE | attr::EXCISE_PARTS);
+    let (excisions, references): (Vec<_>, Vec<_>) =
+        db.referrers(e)?.into_iter().partition(|(a, ..)| is_excision(*a));
+    let oldest_reference = references.iter().map(|(.., t)| *t).min();
+    let retracted = match (indexed, oldest_reference) {
+        (Some(t), _) => t,
+        // The log has accounted for the excisions up to the root.
+        (None, None) => db.base_t(),
+        (None, Some(referred)) => last_logged_retraction(db, e, referred)?.unwrap_or(referred),
+    };
+    // A deletion retracts the references, so one that has survived shows that only attributes were retracted.
+    let is_still_referred_to = oldest_reference.is_some_and(|referred| referred < retracted);
+    let is_excised =
+        excisions.iter().any(|(.., t)| *t >= retracted && (indexed.is_some() || *t > db.base_t()));
+    Ok(!is_still_referred_to && !is_excised)
+}
+
+/// The t of the last retraction about `e` in the novelty or the history.
+fn last_indexed_retraction(db: &Db, e: EntityId) -> Result<Option<T>> {
+    if let Some(t) = db.last_novel_retraction(e) {
+        return Ok(Some(t));
+    }
+    let (history, mut batch, mut last) = (db.history(), Batch::new(None), None);
+    let mut scan = history.scan(&Range::entity(e), Columns::T);
+    while scan.next(&mut batch)? {
+        last = batch.t[..batch.rows].iter().copied().map(T).chain(last).max();
+    }
+    Ok(last)
+}
+
+/// The same in the log of the root, from `first` on.
+fn last_logged_retraction(db: &Db, e: EntityId, first: T) -> Result<Option<T>> {
+    let mut last = None;
+    outside_attempt(|| {
+        db.visit_log(first, db.base_t(), |datom| {
+            if datom.e == e && !datom.added {
+                last = Some(datom.t);
+            }
+        })
+    })?;
+    Ok(last)
+}
+
+fn drops_history(db: &Db) -> Result<bool> {
+    may_have_dropped_facts(db, T(db.basis().0 + 1))
+}
+
+fn not_found(db: &Db, e: EntityId) -> Error {
+    let cause = if db.is_restricted() { "does not exist" } else { "was deleted" };
+    Error::of_subcode(Subcode::EntityNotFound, format!("the entity {e} {cause}"))
+        .with("entity", e)
+        .with("unresolved", "entity")
+        .hint(format!(
+            "to restore a deleted entity, revert its deletion; to write to this id anyway, add [:db/revive {e}] to the \
+             transaction"
+        ))
+}
