@@ -1,7 +1,7 @@
 //! The constraints that an export adds in its last records.
 //!
-//! Declared first, they would reject values that are older than they are, values whose writer they depend on, and entities
-//! that an import creates in several steps.
+//! Declared first, they would reject values whose writer they depend on, and entities that an import creates in several
+//! steps.
 
 use annals_edn::{Edn, Error, Keyword};
 
@@ -13,6 +13,8 @@ pub const TARGET: &str = "db.ref/target";
 pub const ON_DELETE: &str = "db.ref/onDelete";
 /// The first two have cardinality many. A database has the other two only once it has used them.
 pub const CONSTRAINTS: [&str; 4] = [PREDICATES, ALWAYS, TARGET, ON_DELETE];
+/// The operation that exempts all existing data from the constraints that its transaction adds.
+pub const CHECKED: &str = "[:db/checked \"annals.tx\"]";
 
 /// The values of one of [`CONSTRAINTS`] for one entity.
 pub struct Constraint {

@@ -7,6 +7,7 @@
 
 mod check;
 pub mod file;
+mod replay;
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use crate::failure::Failure;
 use crate::output::progress::Progress;
 use crate::output::{line, note};
 use file::DatedFile;
+use replay::Replay;
 
 /// How long to wait for the next outcome. A new unique attribute waits for an index job.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -48,11 +50,12 @@ pub async fn run(
         line(format_args!("{}: {total} can be read{before}; nothing was written", file.name))?;
         return Ok((0, None));
     }
-    let mut transactions = file.transactions()?;
+    let is_export = file.transactions()?.flexibility.is_some();
+    let mut replay = (is_export && pending > 0).then(|| Replay::of(file)).transpose()?;
     let mut sender = Sender {
         stream: client.transact_stream(database, StreamOptions { datoms: false, timeout: TIMEOUT }),
         file,
-        is_export: transactions.flexibility.is_some(),
+        is_export,
         sent: VecDeque::new(),
         bar: Progress::start(
             Some(pending),
@@ -62,12 +65,17 @@ pub async fn run(
         committed: skipped,
         datoms: 0,
     };
-    for transaction in transactions.by_ref().skip(if pending == 0 { usize::MAX } else { skipped as usize }) {
+    for (number, transaction) in (0..).zip(file.transactions()?).take_while(|_| pending > 0) {
         let (id, form) = transaction?;
+        // What a transaction needs depends on all earlier ones, also if they are committed.
+        let tx_data = replay.as_mut().map_or(form.text().into(), |replay| replay.complete(form.text()));
+        if number < skipped {
+            continue;
+        }
         while sender.stream.is_full() {
             sender.outcome().await?;
         }
-        sender.stream.send(id, form.text()).await?;
+        sender.stream.send(id, tx_data).await?;
         sender.sent.push_back(form);
     }
     let datoms = sender.finish().await?;

@@ -25,6 +25,7 @@ use super::location::Database;
 use super::path::{self, Path};
 use super::presence::{self, CommittedRange, Presence};
 use crate::args::ImportArguments;
+use crate::export::constraints::{ALWAYS, CHECKED};
 use crate::export::idents::resolve;
 use crate::export::reader::Reader;
 use crate::failure::prefixed;
@@ -376,12 +377,16 @@ impl Run<'_> {
     async fn check_references(&self, plan: &Plan) -> Result<u64, Error> {
         let mut datoms = 0;
         for (number, forms) in annals_sql::internal::reference_rules(plan).chunks(DEFINITIONS).enumerate() {
-            let (id, tx_data) =
-                (self.id(&format!("references {number}")), Edn::vector(forms.to_vec()).to_string());
-            let is_earlier = self.is_committed(id).await?;
+            let id = self.id(&format!("references {number}"));
+            if self.is_committed(id).await? {
+                continue;
+            }
+            // The survey has checked the key columns, and the plan warns of the rows with orphan keys.
+            let has_specs = forms.iter().any(|form| form.get(ALWAYS).is_some());
+            let forms: String = forms.iter().map(Edn::to_string).collect();
+            let tx_data = format!("[{forms}{}]", if has_specs { CHECKED } else { "" });
             let report = self.client.transact_as(self.database, &tx_data, id, TIMEOUT).await;
-            let report = report.map_err(Error::without_span)?;
-            datoms += if is_earlier { 0 } else { report.datom_count };
+            datoms += report.map_err(Error::without_span)?.datom_count;
         }
         let reader = Reader::latest(self.client, self.database);
         // An earlier import may have been abandoned after it had suspended them.

@@ -8,7 +8,7 @@ use annals_edn::{Code, Error, Keyword, Kind};
 use super::changes::{Pairs, Wanted};
 use super::definition::MEMBERS;
 use super::installed::Installed;
-use super::steps::{self, Phase, Step};
+use super::steps::{self, Phase};
 use super::{backfill, blockers, foreign_keys, parts};
 use crate::export::reader::Reader;
 
@@ -53,9 +53,22 @@ pub struct Migration<'a> {
 
 /// The current value of a database, for reads that may take long.
 pub async fn current<'a>(client: &'a Client, database: &'a str) -> Result<Reader<'a>, Error> {
-    let mut read: Read = client.db(database).await?.read().clone();
-    read.options.timeout_ms = TIMEOUT.as_millis() as u32;
-    Ok(Reader { client, database, read })
+    Ok(Snapshot::of(client, database).await?.reader)
+}
+
+/// A database value, and its basis.
+struct Snapshot<'a> {
+    reader: Reader<'a>,
+    t: u64,
+}
+
+impl<'a> Snapshot<'a> {
+    async fn of(client: &'a Client, database: &'a str) -> Result<Snapshot<'a>, Error> {
+        let db = client.db(database).await?;
+        let mut read: Read = db.read().clone();
+        read.options.timeout_ms = TIMEOUT.as_millis() as u32;
+        Ok(Snapshot { reader: Reader { client, database, read }, t: db.basis_t() })
+    }
 }
 
 impl Migration<'_> {
@@ -64,26 +77,27 @@ impl Migration<'_> {
     /// # Errors
     /// A request fails.
     pub async fn plan(&self) -> Result<Plan, Error> {
-        let reader = current(self.client, self.database).await?;
-        let installed = Installed::read(&reader, &self.wanted.definitions).await?;
+        let snapshot = Snapshot::of(self.client, self.database).await?;
+        let reader = &snapshot.reader;
+        let installed = Installed::read(reader, &self.wanted.definitions).await?;
         let pairs = Pairs::of(self.wanted, &installed, None);
         let extra =
             pairs.extra().map(|have| format!("- {} {} is only in the database", have.kind(), have.ident));
-        let warnings = foreign_keys::warnings(&reader, &pairs).await;
+        let warnings = foreign_keys::warnings(reader, &pairs).await;
         let mut plan =
             Plan { changes: pairs.changes(), extra: extra.collect(), problems: pairs.problems(), warnings };
-        let unfilled = unfilled(&reader, &pairs).await?;
+        let unfilled = unfilled(reader, &pairs).await?;
         plan.changes.extend(
             unfilled.iter().map(|name| format!("~ backfill {name}, which is missing from some entities")),
         );
-        plan.problems.extend(blockers::find(&reader, &pairs, &blockers::of_cardinalities(&pairs)).await?);
+        plan.problems.extend(blockers::find(reader, &pairs, &blockers::of_cardinalities(&pairs)).await?);
         if plan.problems.is_empty() && !plan.changes.is_empty() {
-            plan.problems = match rehearse(&reader, &pairs, &unfilled).await {
+            plan.problems = match rehearse(&snapshot, &pairs, &unfilled).await {
                 Err(error) if error.kind() == Kind::Incorrect || error.kind() == Kind::Conflict => {
                     let hint = error.hint_text().map(|hint| format!("; {hint}")).unwrap_or_default();
                     vec![format!("{}{hint}", error.message())]
                 }
-                problems => problems?,
+                problems => problems?.unwrap_or_default(),
             };
         }
         Ok(plan)
@@ -94,22 +108,26 @@ impl Migration<'_> {
     /// # Errors
     /// A request fails, or the database has changed since it was planned so that the file cannot be applied.
     pub async fn apply(&self, backfilled: impl Fn(u64)) -> Result<(), Error> {
-        let (mut last, mut decided, mut is_prepared) = (None, None, false);
+        let (mut last, mut decided, mut prepared_at) = (None, None, None);
         loop {
-            let reader = current(self.client, self.database).await?;
-            let installed = Installed::read(&reader, &self.wanted.definitions).await?;
+            let snapshot = Snapshot::of(self.client, self.database).await?;
+            let installed = Installed::read(&snapshot.reader, &self.wanted.definitions).await?;
             let pairs = Pairs::of(self.wanted, &installed, decided.as_ref());
             blocked(&pairs.problems())?;
             let step = steps::next(&pairs);
             decided = Some(pairs.decided());
-            if !is_prepared && step.as_ref().is_none_or(|step| step.phase == Phase::Constraints) {
-                self.prepare(&reader, &pairs, &backfilled).await?;
-                is_prepared = true;
+            if prepared_at.is_none() && step.as_ref().is_none_or(|step| step.phase == Phase::Constraints) {
+                self.prepare(&snapshot.reader, &pairs, &backfilled).await?;
+                prepared_at = Some(snapshot.t);
             }
             let Some(step) = step else { return Ok(()) };
+            let mut checked = prepared_at;
             // A function that a constraint uses takes effect at once.
-            if step.phase == Phase::Functions {
-                blocked(&rehearse(&reader, &pairs, &[]).await?)?;
+            if step.phase == Phase::Functions
+                && let Some(violations) = rehearse(&snapshot, &pairs, &[]).await?
+            {
+                blocked(&violations)?;
+                checked = Some(snapshot.t);
             }
             if last.as_ref() == Some(&step) {
                 return Err(Error::new(
@@ -118,7 +136,7 @@ impl Migration<'_> {
                 )
                 .hint("check whether something else changes this schema, then run the command again"));
             }
-            self.commit(&step).await?;
+            self.commit(&step.tx_data(checked)).await?;
             last = Some(step);
         }
     }
@@ -139,10 +157,10 @@ impl Migration<'_> {
         Ok(())
     }
 
-    async fn commit(&self, step: &Step) -> Result<(), Error> {
+    async fn commit(&self, tx_data: &str) -> Result<(), Error> {
         let started = Instant::now();
         loop {
-            match self.client.transact(self.database, &step.tx_data).await {
+            match self.client.transact(self.database, tx_data).await {
                 Err(error) if is_indexing(&error) && started.elapsed() < TIMEOUT => {
                     // A standalone store builds the index only on request. A cluster does so by itself.
                     if self.client.is_standalone() {
@@ -156,38 +174,42 @@ impl Migration<'_> {
     }
 }
 
-/// Speculates on the steps before the constraints, and returns the violations of those.
+/// Speculates on the steps before the constraints, and returns the violations of those; `None` if the steps that matter
+/// are too large for that.
 async fn rehearse(
-    reader: &Reader<'_>,
+    snapshot: &Snapshot<'_>,
     pairs: &Pairs<'_>,
     unfilled: &[Keyword],
-) -> Result<Vec<String>, Error> {
-    if let Some(after) = speculate(reader, pairs).await? {
-        return blockers::find(&after, pairs, &blockers::of_constraints(pairs, unfilled)).await;
+) -> Result<Option<Vec<String>>, Error> {
+    if let Some(after) = speculate(snapshot, pairs).await? {
+        return blockers::find(&after, pairs, &blockers::of_constraints(pairs, unfilled)).await.map(Some);
     }
-    let (decided, mut violations) = (pairs.decided(), Vec::new());
+    let (decided, mut violations) = (pairs.decided(), None);
     for (at, part) in parts::split(pairs, unfilled).iter().enumerate() {
         let pairs = Pairs::of(part, pairs.installed, Some(&decided));
-        // If even the first part is too large, `apply` is the first to check the constraints.
-        let Some(after) = speculate(reader, &pairs).await? else { continue };
+        let Some(after) = speculate(snapshot, &pairs).await? else { continue };
         if at == 0 {
-            violations = blockers::find(&after, &pairs, &blockers::of_constraints(&pairs, unfilled)).await?;
+            let checks = blockers::of_constraints(&pairs, unfilled);
+            violations = Some(blockers::find(&after, &pairs, &checks).await?);
         }
     }
     Ok(violations)
 }
 
 /// The database after the steps before the constraints; `None` if they exceed the limits of speculation.
-async fn speculate<'a>(reader: &Reader<'a>, pairs: &Pairs<'_>) -> Result<Option<Reader<'a>>, Error> {
+async fn speculate<'a>(snapshot: &Snapshot<'a>, pairs: &Pairs<'_>) -> Result<Option<Reader<'a>>, Error> {
+    let Snapshot { reader, t } = snapshot;
     let (wanted, mut after) = (pairs.wanted, Reader { read: reader.read.clone(), ..*reader });
     let (mut next, mut decided, mut bytes) = (steps::next(pairs), pairs.decided(), 0);
     for count in 1.. {
         let Some(step) = next.filter(|step| step.phase < Phase::Constraints) else { return Ok(Some(after)) };
-        bytes += step.tx_data.len();
+        // The database would stop at the first violation, and the caller lists them all.
+        let tx_data = step.tx_data(Some(*t));
+        bytes += tx_data.len();
         if bytes > MAX_SPECULATION_BYTES || count > MAX_SPECULATION_STEPS {
             break;
         }
-        after.read.with = after.read.with.and(step.tx_data);
+        after.read.with = after.read.with.and(tx_data);
         let installed = Installed::read(&after, &wanted.definitions).await?;
         let pairs = Pairs::of(wanted, &installed, Some(&decided));
         blocked(&pairs.problems())?;

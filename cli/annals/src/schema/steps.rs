@@ -34,7 +34,19 @@ pub enum Phase {
 #[derive(Debug, PartialEq)]
 pub struct Step {
     pub phase: Phase,
-    pub tx_data: String,
+    forms: String,
+    /// Whether the database would evaluate predicates or specs on existing data.
+    is_constraining: bool,
+}
+
+impl Step {
+    /// The transaction. If the data has been `checked` at some t, the database checks only what has changed since.
+    pub fn tx_data(&self, checked: Option<u64>) -> String {
+        match checked {
+            Some(t) if self.is_constraining => format!("[{}[:db/checked {t}]]", self.forms),
+            _ => format!("[{}]", self.forms),
+        }
+    }
 }
 
 /// The forms of each phase.
@@ -75,14 +87,19 @@ pub fn next(pairs: &Pairs<'_>) -> Option<Step> {
             forms.push(Phase::Define, format!("[:db/add {id} :{INDEX} true]"));
         }
     }
-    let (phase, forms) = forms.0.pop_first()?;
-    let mut tx_data = String::from("[");
-    for form in forms {
-        if tx_data.len() < MAX_STEP_BYTES {
-            tx_data.extend([&form, "\n"]);
+    let (phase, all) = forms.0.pop_first()?;
+    let mut forms = String::new();
+    for form in all {
+        if forms.len() < MAX_STEP_BYTES {
+            forms.extend([&form, "\n"]);
         }
     }
-    Some(Step { phase, tx_data: tx_data + "]" })
+    if phase <= Phase::Composites {
+        forms.extend(pairs.wanted.reusable.iter().map(|name| format!("[:db/reuse-name {name}]")));
+    }
+    let mut definitions = pairs.outcome().flat_map(|(want, have)| have.into_iter().chain([want]));
+    let is_constraining = definitions.any(|it| it.has(ATTRIBUTE_PREDICATES) || it.has(ALWAYS));
+    Some(Step { phase, forms, is_constraining })
 }
 
 /// Creates an entity under `name`, without the properties that belong to later phases.

@@ -276,3 +276,19 @@ fn a_backfill_does_not_compute_the_excised_tuples_of_another_composite() {
     assert!(warnings.contains("so its :db/unique is not exported"), "{warnings}");
     assert_eq!(ask(&cli, "inexact", unique, ""), "1");
 }
+
+/// It has revived entities, replaced components that remain, a reused name, and constraints that older data violates.
+#[test]
+fn a_history_of_0_3_0_replays_to_identical_datoms() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let history = include_str!("../../../compatibility/history-1/history.edn");
+    let lines = Vec::from_iter(history.lines());
+    cli.ok("db create shop");
+    // A resumed import depends on the transactions that it skips.
+    cli.write("start.edn", format!("{}\n{{:annals/end true}}", lines[..4].join("\n")));
+    cli.ok("import shop start.edn");
+    cli.write("history.edn", history);
+    cli.ok("import shop history.edn");
+    assert_eq!(cli.ok("log shop"), include_str!("../../../compatibility/history-1/log.edn"));
+}

@@ -8,7 +8,7 @@ use annals_client::{DEFAULT_TIMEOUT, TxId};
 use annals_edn::{Edn, Error, Keyword};
 
 use super::TIMEOUT;
-use crate::export::constraints::{self, ALWAYS, Constraint, ON_DELETE, TARGET};
+use crate::export::constraints::{self, ALWAYS, CHECKED, Constraint, ON_DELETE, TARGET};
 use crate::export::idents::resolve;
 use crate::export::reader::Reader;
 use crate::history::log::{Datom, Log, at};
@@ -64,7 +64,9 @@ pub async fn restore(reader: &Reader<'_>, suspension: TxId, id: TxId) -> Result<
     let off =
         retracted.filter(|datom| datom.a.as_str() == ALWAYS || !stated.contains(&(datom.e, datom.a.clone())));
     let forms = String::from_iter(off.map(|Datom { e, a, v, .. }| format!("[:db/add {e} {a} {v}]")));
-    let report = client.transact_as(database, &format!("[{forms}]"), id, TIMEOUT).await.map_err(|error| {
+    // As when they were first added, the checks of key columns tolerate imported rows with orphan keys.
+    let tx_data = format!("[{forms}{CHECKED}]");
+    let report = client.transact_as(database, &tx_data, id, TIMEOUT).await.map_err(|error| {
         error.without_span().hint(format!(
             "the rows are imported, but the foreign keys that t {t} turned off are still off; correct the data, and run the \
              command again"
