@@ -101,16 +101,15 @@ func TestStrictWarningsFailReadsButNoCommit(t *testing.T) {
 	must(session.Transact(ctx, annals.Entity{"p/name": "Bob"}))
 	equal(t, must(annals.Collect[string](must(right.Next(ctx)).Rows())), []string{"Ann", "Bob"})
 
-	deleted, revival := annals.RetractEntity(ann), annals.Add(ann, "p/name", "Ann")
-	must(db.Transact(ctx, deleted))
-	_, _, err := db.Speculate(ctx, revival)
-	failsStrictly(t, err, "REVIVED_ENTITY")
-	equal(t, codesOf(must(db.Transact(ctx, revival)).Warnings), "REVIVED_ENTITY")
-	must(db.Transact(ctx, deleted))
-	equal(t, codesOf(must(session.Transact(ctx, revival)).Warnings), "REVIVED_ENTITY")
-	must(db.Transact(ctx, deleted))
-	for report, err := range db.Pipeline(ctx, slices.Values([][]any{{revival}})) {
-		equal(t, codesOf(must(report, err).Warnings), "REVIVED_ENTITY")
+	must(db.Transact(ctx, annals.Entity{"db/ident": annals.Keyword("p/count-tags"),
+		"db/fn": `{:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}`}))
+	call := []any{annals.Keyword("p/count-tags"), ann}
+	_, _, err := db.Speculate(ctx, call)
+	failsStrictly(t, err, "PULL_TRUNCATED")
+	equal(t, codesOf(must(db.Transact(ctx, call)).Warnings), "PULL_TRUNCATED")
+	equal(t, codesOf(must(session.Transact(ctx, call)).Warnings), "PULL_TRUNCATED")
+	for report, err := range db.Pipeline(ctx, slices.Values([][]any{{call}})) {
+		equal(t, codesOf(must(report, err).Warnings), "PULL_TRUNCATED")
 	}
-	equal(t, strings.Count(logged.String(), "code=REVIVED_ENTITY"), 1)
+	equal(t, strings.Count(logged.String(), "code=PULL_TRUNCATED"), 1)
 }

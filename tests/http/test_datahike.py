@@ -115,6 +115,15 @@ def test_the_token_is_a_credential_in_either_header(server, client):
     assert client.call("q", NAMES, client.run("current")) == {("Ann",)}
 
 
+def test_only_the_forms_of_the_request_can_revive_an_entity(client):
+    function = '{:db/ident :set-name :db/fn "{:params [?e] :tx [[:db/add ?e :name \\"Cid\\"]]}"}'
+    client.call("transact", client.names["conn"], edn(f"[{function} [:db/retractEntity 1]]"))
+    with pytest.raises(Rejected, match="was deleted"):
+        client.call("transact", client.names["conn"], edn("[[:set-name 1]]"))
+    client.call("transact", client.names["conn"], edn('[{:db/id 1 :name "Bob"}]'))
+    assert client.call("q", NAMES, client.run("current")) == {("Bob",)}
+
+
 def test_a_pointer_grants_nothing(server, client):
     client.run("(def db current)")
     reader = Client(server.web.with_key(server.create_key("--role", "reader", "--database", "sample")))

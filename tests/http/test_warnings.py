@@ -5,6 +5,7 @@ import pytest
 from native import BOOK_SCHEMA, Database, ok, problem
 
 TOTAL = "[:find (sum ?year) . :where [?b :book/year ?year]]"
+TRUNCATING_CALL = [["list/count", 1]]
 
 
 @pytest.fixture(scope="module")
@@ -32,22 +33,27 @@ def test_strict_mode_fails_unless_the_code_is_ignored(books):
     assert "annals-warnings" not in response.headers
 
 
-def test_a_report_has_the_warnings_about_its_transaction(books):
-    entity = ok(books.post("transact", data=[{"db/id": "b", "book/isbn": "b2"}]))["tempids"]["b"]
-    ok(books.post("transact", data=[["db/retractEntity", entity]]))
-    for operation in ("speculate", "transact"):
-        report = ok(books.post(operation, data=[{"db/id": entity, "book/isbn": "b3"}]))
-        assert [warning["code"] for warning in report["warning_details"]] == ["REVIVED_ENTITY"]
+@pytest.fixture(scope="module")
+def readers(server):
+    schema = """[{:db/ident :list/readers :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]"""
+    lists = Database.create(server.web, schema, [{"db/id": 1, "list/readers": list(range(1001))}])
+    body = '{:params [?e] :where [[(pull $ [:list/readers] ?e) ?list]] :tx [[:db/add ?e :db/doc "counted"]]}'
+    ok(lists.post("transact", data=f"[{{:db/ident :list/count :db/fn {body}}}]"))
+    return lists
 
 
-def test_a_transaction_can_ignore_a_code_and_a_preview_can_be_strict(books):
-    entity = ok(books.post("transact", data=[{"db/id": "b", "book/isbn": "b4"}]))["tempids"]["b"]
-    ok(books.post("transact", data=[["db/retractEntity", entity]]))
-    revival = [{"db/id": entity, "book/isbn": "b5"}]
-    problem(books.post("speculate", data=revival, strict_warnings=True), 400, "STRICT_WARNING")
-    assert books.post("transact", data=revival, strict_warnings=True).status == 400
+def test_a_report_has_the_warnings_about_its_transaction(readers):
     for operation in ("speculate", "transact"):
-        assert "warning_details" not in ok(books.post(operation, data=revival, ignore_warnings=["REVIVED_ENTITY"]))
+        report = ok(readers.post(operation, data=TRUNCATING_CALL))
+        assert [warning["code"] for warning in report["warning_details"]] == ["PULL_TRUNCATED"]
+
+
+def test_a_transaction_can_ignore_a_code_and_a_preview_can_be_strict(readers):
+    problem(readers.post("speculate", data=TRUNCATING_CALL, strict_warnings=True), 400, "STRICT_WARNING")
+    assert readers.post("transact", data=TRUNCATING_CALL, strict_warnings=True).status == 400
+    for operation in ("speculate", "transact"):
+        report = ok(readers.post(operation, data=TRUNCATING_CALL, ignore_warnings=["PULL_TRUNCATED"]))
+        assert "warning_details" not in report
 
 
 def test_each_page_has_the_warnings_about_its_own_rows(server):

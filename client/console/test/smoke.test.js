@@ -58,13 +58,13 @@ test("the warnings of a query and of a transaction are shown", async () => {
   await page.getByText(/INCOMPARABLE_TYPES · query, line 1/).waitFor();
   assert.match((await page.locator(".cm-lintRange-warning").allTextContents()).join(""), /^[[(<?"].*2020-01-01"/);
 
-  await server.transact("warned", `[[:db/retractEntity ${tempids.e}]]`);
-  const revival = `[:db/add ${tempids.e} :p/born #inst "2025-01-01"]`;
-  await visit(page, "transact", { db: "warned", data: `[{:db/ident :p/other} ${revival}]` });
-  await page.getByText(/REVIVED_ENTITY/).waitFor();
-  await eventually(async () => (await page.locator(".cm-lintRange-warning").allTextContents()).join(""), revival);
+  await server.transact("warned", `[{:db/ident :p/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]`);
+  await server.transact("warned", `[{:db/id ${tempids.e} :p/tags [${[...Array(1001).keys()].join(" ")}]}
+    {:db/ident :p/count-tags :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]`);
+  await visit(page, "transact", { db: "warned", data: `[[:p/count-tags ${tempids.e}]]` });
+  await page.getByText(/PULL_TRUNCATED/).waitFor();
   await commit(page);
-  await eventually(() => page.getByText(/REVIVED_ENTITY/).count(), 1);
+  await eventually(() => page.getByText(/PULL_TRUNCATED/).count(), 1);
 });
 
 test("a download shows the warning of a row far beyond the first page", async () => {

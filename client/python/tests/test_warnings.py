@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 import annalsdb
-from annalsdb import add, attribute, patch, retract_entity
+from annalsdb import attribute, patch
 from annalsdb._encode import time_point
 from annalsdb._freshness import Seen
 from annalsdb._proto.common_pb2 import ResultHeader
@@ -24,6 +24,8 @@ from annalsdb._warnings import WarningCollector, WarningPolicy
 MISTYPED = '[:find ?n\n :where [?e :p/name ?n] [?e :p/born ?b] [(< ?b "2020-01-01")]]'
 TRUNCATED = "[:find (pull ?e [:p/tags]) :where [?e :p/name]]"
 NAMES = "[:find [?n ...] :where [_ :p/name ?n]]"
+COUNT_TAGS = """[{:db/ident :p/count-tags
+  :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]"""
 ANN = ("p/name", "Ann")
 
 
@@ -55,10 +57,9 @@ def rejected(call):
     return caught.value
 
 
-def revival(db):
-    entity = db.transact([{"db/id": "e", "p/name": "Gone"}]).tempids["e"]
-    db.transact([retract_entity(entity)])
-    return [add(entity, "p/tags", 1)]
+def truncating_call(db):
+    db.transact(COUNT_TAGS)
+    return [[annalsdb.Keyword("p/count-tags"), ANN]]
 
 
 def test_a_loop_logs_once_and_each_result_has_its_warnings(connect, caplog):
@@ -107,7 +108,7 @@ def test_the_log_distinguishes_messages_by_everything_but_their_numbers(caplog: 
         detail = WarningDetail(code="PULL_TRUNCATED", message=f"{attribute_name} is truncated")
         WarningCollector(policy, QueryRequest(query="[*]")).add([detail])
     for entity in range(50):
-        policy.report_committed([annalsdb.AnnalsWarning("ORPHANED_COMPONENT", f"entity {entity} has no owner")])
+        policy.report_committed([annalsdb.AnnalsWarning("PULL_TRUNCATED", f"entity {entity} has more values")])
     assert len(caplog.records) == 3
 
 
@@ -157,20 +158,20 @@ def test_strict_mode_ends_only_the_subscription_with_the_warning(connect):
 
 def test_a_commit_reports_its_warnings_and_never_raises(connect, caplog):
     db = connect(strict_warnings=True)
-    data = revival(db)
+    data = truncating_call(db)
     rejected(lambda: db.speculate(data))
     with db.live() as session:
-        reports = [db.transact(data), *db.pipeline([revival(db)]), session.transact(revival(db))]
-    assert [codes(report.warnings) for report in reports] == [["REVIVED_ENTITY"]] * 3
-    assert "REVIVED_ENTITY" in caplog.text
+        reports = [db.transact(data), *db.pipeline([data]), session.transact(data)]
+    assert [codes(report.warnings) for report in reports] == [["PULL_TRUNCATED"]] * 3
+    assert "PULL_TRUNCATED" in caplog.text
     failing = connect(on_warning=lambda _: 1 / 0)
-    assert codes(failing.transact(revival(failing)).warnings) == ["REVIVED_ENTITY"]
+    assert codes(failing.transact(data).warnings) == ["PULL_TRUNCATED"]
 
 
 def test_strict_mode_fails_a_preview():
     preview = Source("db", Seen(), warnings=WarningPolicy(is_strict=True)).preview(TxState(None), None)
-    response = SpeculateResponse(reports=[{"warnings": [{"code": "REVIVED_ENTITY"}]}], transaction_token=b"t")
-    assert rejected(lambda: preview.accept(response)).details["warning"] == "REVIVED_ENTITY"
+    response = SpeculateResponse(reports=[{"warnings": [{"code": "PULL_TRUNCATED"}]}], transaction_token=b"t")
+    assert rejected(lambda: preview.accept(response)).details["warning"] == "PULL_TRUNCATED"
 
 
 def test_rows_that_are_first_read_after_a_commit_get_a_warning(connect):

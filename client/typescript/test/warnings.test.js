@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import * as browser from "../dist/browser.js";
-import { Client, add, attribute, connect, lookup, retractEntity } from "../dist/index.js";
+import { Client, attribute, connect, lookup } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
 import { WarningPolicy } from "../dist/warnings.js";
 import { HEADER, reset, scripted, settled } from "./scripted.js";
@@ -35,10 +35,9 @@ function captureLog(context) {
   return lines;
 }
 
-async function revival(db) {
-  const { tempids } = await db.transact([{ "db/id": "e", "p/name": "Gone" }]);
-  await db.transact([retractEntity(tempids.e)]);
-  return [add(tempids.e, "p/tags", 1)];
+async function truncatingCall(db) {
+  await db.transact('[{:db/ident :p/count-tags :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]');
+  return '[[:p/count-tags [:p/name "Ann"]]]';
 }
 
 test("a loop logs once, and each result has its warnings", async (t) => {
@@ -87,23 +86,23 @@ test("strict mode ends only the subscription with the warning, also over a WebSo
 });
 
 test("a commit reports its warnings, and never throws", async (t) => {
-  const [logged, data, session] = [captureLog(t), await revival(strict), strict.live()];
+  const [logged, data, session] = [captureLog(t), await truncatingCall(strict), strict.live()];
   t.after(() => session.close());
-  await rejects(strict.speculate(data), "REVIVED_ENTITY");
+  await rejects(strict.speculate(data), "PULL_TRUNCATED");
   const failing = await open(t, { onWarning: () => assert.fail("handler") });
-  const reports = [await strict.transact(data), ...(await strict.pipeline([await revival(strict)]))];
-  reports.push(await session.transact(await revival(strict)), await failing.transact(await revival(failing)));
-  assert.deepEqual(reports.map(({ warnings }) => codes(warnings)), Array(4).fill(["REVIVED_ENTITY"]));
-  assert.match(logged[0], /^REVIVED_ENTITY/);
+  const reports = [await strict.transact(data), ...(await strict.pipeline([data]))];
+  reports.push(await session.transact(data), await failing.transact(data));
+  assert.deepEqual(reports.map(({ warnings }) => codes(warnings)), Array(4).fill(["PULL_TRUNCATED"]));
+  assert.match(logged[0], /^PULL_TRUNCATED/);
   assert.match(logged.at(-1), /^onWarning failed/);
 });
 
 test("strict mode fails a preview, and aborts its transaction", async () => {
   async function* drive() {
-    yield { incarnation: new Uint8Array(), reports: [{ warnings: [{ code: "REVIVED_ENTITY" }] }], transactionToken: Uint8Array.of(1) };
+    yield { incarnation: new Uint8Array(), reports: [{ warnings: [{ code: "PULL_TRUNCATED" }] }], transactionToken: Uint8Array.of(1) };
   }
   const db = new Client({ drive, timeoutMs: 60_000 }, undefined, new WarningPolicy({ strictWarnings: true })).database("a");
-  await rejects(db.runTransaction((tx) => (tx.transact([]), tx.preview().catch(() => {}))), "REVIVED_ENTITY");
+  await rejects(db.runTransaction((tx) => (tx.transact([]), tx.preview().catch(() => {}))), "PULL_TRUNCATED");
 });
 
 test("rows that are first read after a commit get a warning, which strict mode only logs", async (t) => {
@@ -133,9 +132,9 @@ test("a late read is identified by its kind, and needs a source that has changed
 test("warnings that differ only in digits are logged once, and others separately", async (t) => {
   const [policy, logged] = [new WarningPolicy(), captureLog(t)];
   for (const name of ["n/subs", "n/tags", "n/subs"]) policy.collect([], [{ code: "PULL_TRUNCATED", message: name }], { pattern: "[*]" });
-  for (const id of [7, 42]) policy.committed([{ code: "ORPHANED_COMPONENT", message: `entity ${id}` }]);
+  for (const id of [7, 42]) policy.committed([{ code: "PULL_TRUNCATED", message: `entity ${id}` }]);
   await settled();
-  assert.deepEqual(logged, ["PULL_TRUNCATED: n/subs; in [*]", "PULL_TRUNCATED: n/tags; in [*]", "ORPHANED_COMPONENT: entity 7"]);
+  assert.deepEqual(logged, ["PULL_TRUNCATED: n/subs; in [*]", "PULL_TRUNCATED: n/tags; in [*]", "PULL_TRUNCATED: entity 7"]);
 });
 
 test("the strings of an old server are warnings, which go to the console without Node.js", async (t) => {

@@ -13,9 +13,9 @@ use annals_db::identify::entid;
 use annals_db::schema::TupleKind;
 use annals_db::segment::{Base, Build, Hash, MemoryPort};
 use annals_db::{
-    Cardinality, Context, Db, EntityId, Incarnation, Limits, Lineage, Options, T, TxBody, ValueType,
+    Actor, Cardinality, Context, Db, EntityId, Incarnation, Limits, Lineage, Options, T, TxBody, ValueType,
 };
-use annals_edn::{Edn, Error, Keyword};
+use annals_edn::{Dialect, Edn, Error, Keyword};
 
 use crate::data;
 use crate::system::{
@@ -29,6 +29,7 @@ use live::{Step, Subscriptions};
 pub struct Engine {
     /// An index job runs after every transaction.
     indexes: bool,
+    dialect: Dialect,
     /// Set if queries and pulls are subscribed to.
     live: Option<Arc<LiveCounts>>,
     /// Loaded once, then shared: a database value never changes.
@@ -40,6 +41,12 @@ impl Engine {
     #[must_use]
     pub fn that_indexes() -> Engine {
         Engine { indexes: true, ..Engine::default() }
+    }
+
+    /// One that evaluates transactions as if they had arrived in Datomic's protocol.
+    #[must_use]
+    pub fn compatible() -> Engine {
+        Engine { dialect: Dialect::Compatible, ..Engine::default() }
     }
 
     /// One that also subscribes to every query and pull, and panics if a subscription differs from an ordinary run.
@@ -55,6 +62,7 @@ pub(crate) type Writer = Box<dyn FnMut(&Edn) -> Result<(Committed, Db), Error>>;
 /// A database value, and how it goes on.
 pub(crate) struct EngineDatabase {
     db: Db,
+    dialect: Dialect,
     /// If it is set, transactions are not applied here.
     writer: Option<Writer>,
     /// The clock of the next transaction; two are never in one millisecond.
@@ -71,7 +79,7 @@ impl System for Engine {
         let index = self.indexes.then(Arc::default);
         let subscriptions =
             self.live.clone().map(|counts| Mutex::new(Subscriptions::new(db.clone(), counts)));
-        Ok(Box::new(EngineDatabase { index, subscriptions, ..EngineDatabase::of(db) }))
+        Ok(Box::new(EngineDatabase { dialect: self.dialect, index, subscriptions, ..EngineDatabase::of(db) }))
     }
 
     fn open(&self, name: &str) -> Result<Option<Box<dyn Database>>, Error> {
@@ -95,7 +103,14 @@ impl System for Engine {
 impl EngineDatabase {
     /// Goes on from `db`.
     fn of(db: Db) -> Self {
-        EngineDatabase { db, writer: None, now: data::now_ms(), index: None, subscriptions: None }
+        EngineDatabase {
+            db,
+            dialect: Dialect::Native,
+            writer: None,
+            now: data::now_ms(),
+            index: None,
+            subscriptions: None,
+        }
     }
 
     /// Reads `db`, and then each value that `writer` returns.
@@ -115,7 +130,13 @@ impl EngineDatabase {
             client_id: None,
             request_hash: 0,
         };
-        let body = annals_db::transact(db, tx_data, &context)?;
+        let body = match self.dialect {
+            Dialect::Native => annals_db::transact(db, tx_data, &context)?,
+            dialect => {
+                let sender = Actor { principal: "key:test".into(), claims: Arc::default(), dialect };
+                annals_db::transact_as(db, tx_data, &context, &sender, None)?
+            }
+        };
         Ok((db.apply(&body)?, body))
     }
 

@@ -38,6 +38,8 @@ pub struct Selection {
     pub pending: Pending,
     /// the cases that are answered otherwise than recorded
     pub differences: Differences,
+    /// the cases whose results in the native dialect differ from those in the compatible one
+    pub native: Differences,
 }
 
 /// The result of a run.
@@ -64,7 +66,14 @@ impl Selection {
             pending: Pending::read(&directory().join(failing)).expect("the list of pending cases"),
             differences: Differences::read(&directory().join("differences.edn"))
                 .expect("the list of differences"),
+            native: Differences::read(&directory().join("native-dialect.edn")).expect("the native results"),
         }
+    }
+
+    /// The same for a system with the compatible dialect, which must give the recorded results.
+    #[must_use]
+    pub fn compatible(self) -> Selection {
+        Selection { native: Differences::default(), ..self }
     }
 
     /// The same, but only the sample of `ANNALS_SAMPLE` if that is set.
@@ -199,6 +208,7 @@ fn run_file(system: &Arc<dyn System>, file: &Path, selection: &Selection) -> Res
     let mut tally = Tally::default();
     for mut case in read_cases(file)? {
         selection.differences.apply(&mut case)?;
+        selection.native.apply(&mut case)?;
         if !selection.includes(&case.id) {
             continue;
         }

@@ -36,6 +36,11 @@ fn the_engine_answers_the_cases_on_external_data() {
     }
 }
 
+#[test]
+fn the_compatible_dialect_gives_the_recorded_results() {
+    Selection::all("pending.edn").compatible().check(Arc::new(Engine::compatible()), SELF_CONTAINED);
+}
+
 /// The same answers from an index that is written after every transaction.
 #[test]
 fn the_engine_answers_the_cases_from_an_index() {
@@ -69,6 +74,9 @@ fn the_differences_are_few_known_and_explained() {
         assert!(recorded.iter().any(|known| known == id), "no recorded case is {id}");
         assert!(note.contains(&format!("`{id}`")), "docs/design/writing.md does not explain {id}");
         assert!(difference.why.len() > 20, "{id} does not say why");
+    }
+    for (id, difference) in Selection::all("pending.edn").native.all() {
+        assert!(difference.why.len() > 20, "{id} does not say why its native result differs");
     }
     assert!(differences.all().count() <= 6, "at most six cases may be answered otherwise");
 }

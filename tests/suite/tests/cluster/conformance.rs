@@ -47,7 +47,7 @@ fn the_native_http_api_passes_every_case() {
 
 #[test]
 fn the_datomic_protocol_passes_every_case() {
-    over_http(Protocol::Datomic, &Selection::sampled("datomic-protocol.edn"), SELF_CONTAINED);
+    over_http(Protocol::Datomic, &Selection::sampled("datomic-protocol.edn").compatible(), SELF_CONTAINED);
 }
 
 #[test]
@@ -56,6 +56,6 @@ fn every_protocol_passes_the_cases_on_external_data() {
         over_grpc(&Selection::all("pending.edn"), EXTERNAL);
         in_embedded_peer(&Selection::all("pending.edn"), EXTERNAL);
         over_http(Protocol::Native, &Selection::all("native-http.edn"), EXTERNAL);
-        over_http(Protocol::Datomic, &Selection::all("datomic-protocol.edn"), EXTERNAL);
+        over_http(Protocol::Datomic, &Selection::all("datomic-protocol.edn").compatible(), EXTERNAL);
     }
 }

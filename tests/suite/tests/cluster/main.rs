@@ -27,6 +27,7 @@ mod following;
 mod guides;
 mod histories;
 mod imports;
+mod integrity;
 mod issuer;
 mod key_pairs;
 mod library;

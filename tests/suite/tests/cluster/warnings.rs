@@ -19,6 +19,8 @@ const SCHEMA: &str = r#"[
  {:db/ident :list/subscribe
   :db/fn {:params [?e ?reader] :tx [[:db/patch ?e {:list/readers ?new}]]
           :where [[(pull $ [:list/readers] ?e) ?list] [(get ?list :list/readers) ?old] [(conj ?old ?reader) ?new]]}}
+ {:db/ident :list/count
+  :db/fn {:params [?e] :where [[(pull $ [:list/readers] ?e) ?list]] :tx [[:db/add ?e :db/doc "counted"]]}}
  {:db/ident :list/few? :db/fn {:params [?a ?v] :where [(not [?a :db/ident :list/readers] [(>= ?v 1000)])]}}]"#;
 const NEWS: &str = r#"[:list/name "news"]"#;
 const LISTS: &str = "[:find (pull ?l [:list/readers]) :where [?l :list/name]]";
@@ -257,21 +259,9 @@ async fn a_committed_transaction_reports_its_warnings_even_in_strict_mode() {
     create_lists(&folder.client()).await;
     for client in [folder.client(), store().await] {
         let client = &received.client(&client).strict_warnings();
-        let created = r#"[{:db/id "l" :list/name "old" :list/rules [{:db/id "a" :db/doc "a"} {:db/id "b" :db/doc "b"}]}]"#;
-        let ids = client.transact(MAIL, created).await.expect("it commits").tempids;
-        let id = |name: &str| ids.iter().find(|(tempid, _)| tempid == name).expect("a tempid").1;
-        let (list, a, b) = (id("l"), id("a"), id("b"));
         for (data, expected) in [
-            (format!("[[:db/patch {list} {{:list/rules [{b}]}}] [:db/retractEntity {a}]]"), ""),
-            (format!("[[:db/patch {list} {{:list/rules []}}] [:db/add {NEWS} :list/rules {b}]]"), ""),
-            (format!("[[:db/patch {NEWS} {{:list/rules nil}}]]"), "ORPHANED_COMPONENT tx_data:2"),
-            (format!("[[:db/add {list} :list/rules {b}] {{:db/id 7 :db/doc \"new\"}}]"), ""),
-            (format!("[[:db/retract {list} :list/rules {b}] [:db/retractEntity 7]]"), ""),
-            ("[{:db/id 7 :db/doc \"again\"}]".to_owned(), "REVIVED_ENTITY tx_data:2"),
-            (format!("[[:db/add {a} :db/doc \"again\"]]"), "REVIVED_ENTITY tx_data:2"),
-            (format!("[[:db/retractEntity {a}] [:db/add {list} :list/rules {b}]]"), ""),
-            (format!(r#"[[":db/add" {a} :db/doc "again"]]"#), "REVIVED_ENTITY tx_data:2"),
-            (format!(r#"[[":db/patch" {list} {{:list/rules nil}}]]"#), "ORPHANED_COMPONENT tx_data:2"),
+            (r#"[[:list/count [:list/name "full"]]]"#.to_owned(), ""),
+            (format!("[[:list/count {NEWS}]]"), "PULL_TRUNCATED tx_data:1"),
         ] {
             let preview = client.with(MAIL, &Read { with: With::new().and(&data), ..Read::default() }).await;
             assert_eq!(preview.is_ok(), expected.is_empty(), "{data}");
@@ -295,8 +285,6 @@ async fn a_warning_reveals_nothing_that_a_policy_hides() {
     let (folder, received) = (Folder::serving(&["--memory"]), Received::default());
     let admin = &folder.client();
     create_lists(admin).await;
-    admin.transact(MAIL, "[{:db/id 7 :db/doc \"deleted\"}]").await.expect("it commits");
-    admin.transact(MAIL, "[[:db/retractEntity 7]]").await.expect("it commits");
     let few = "(list/few? ?a ?v)";
     let policy = v1::Policy { read: few.into(), write: few.into(), ..Default::default() };
     let key =
@@ -304,7 +292,6 @@ async fn a_warning_reveals_nothing_that_a_policy_hides() {
     let bearer = Bearer::new(&key.expect("a key")).expect("a credential");
     let ann = &received.client(&Client::with_bearer(&folder.profile(), bearer).expect("a client"));
     assert_eq!(read_and_write(ann, LISTS, &["[[:db/patch NEWS {:list/readers [1]}]]"]).await, None);
-    ann.transact(MAIL, "[{:db/id 7 :db/doc \"again\"}]").await.expect("it commits");
     assert_eq!(received.take(), "");
 }
 

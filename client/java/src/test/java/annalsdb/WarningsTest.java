@@ -1,9 +1,7 @@
 package annalsdb;
 
-import static annalsdb.Annals.add;
 import static annalsdb.Annals.attribute;
 import static annalsdb.Annals.lookup;
-import static annalsdb.Annals.retractEntity;
 import static annalsdb.Checks.equal;
 import static annalsdb.Checks.fails;
 
@@ -107,19 +105,19 @@ final class WarningsTest {
 
     private static void aCommitNeverThrows(Client strict) {
         var db = strict.database("test");
-        var data = revival(db);
-        rejects("REVIVED_ENTITY", () -> db.speculate(data));
+        var data = truncatingCall(db);
+        rejects("PULL_TRUNCATED", () -> db.speculate(data));
         var reports = new ArrayList<>(List.of(db.transact(data)));
         equal(LOGGED.size(), 1);
-        db.pipeline(List.of(revival(db)), reports::add);
-        equal(LOGGED.size(), 1); // the messages differ only in the entity id
+        db.pipeline(List.of(data), reports::add);
+        equal(LOGGED.size(), 1);
         var failing = strict.withWarningHandler(warning -> equal(warning, "")).database("test");
         try (var session = failing.live()) {
-            reports.add(session.transact(revival(db)));
+            reports.add(session.transact(data));
         }
-        reports.add(failing.transact(revival(db)));
+        reports.add(failing.transact(data));
         equal(reports.stream().map(report -> codes(report.warnings())).toList(),
-            Collections.nCopies(4, List.of("REVIVED_ENTITY")));
+            Collections.nCopies(4, List.of("PULL_TRUNCATED")));
     }
 
     private static void theStringsOfAnOldServerAreWarnings(Profile profile) {
@@ -132,10 +130,11 @@ final class WarningsTest {
         }
     }
 
-    private static List<?> revival(Database db) {
-        long entity = db.transact(List.of(Map.of("db/id", "e", "p/name", "Gone"))).tempIds().get("e");
-        db.transact(List.of(retractEntity(entity)));
-        return List.of(add(entity, "p/tags", 1));
+    private static List<?> truncatingCall(Database db) {
+        db.transact("""
+            [{:db/ident :p/count-tags
+              :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]""");
+        return List.of(List.of(Annals.kw("p/count-tags"), ANN));
     }
 
     private static void rejects(String code, Runnable call) {
