@@ -31,8 +31,8 @@ use crate::values::identify;
 use by_lookups::{Lookups, Test};
 use by_query::KnownVerdicts;
 use call::{CallQuery, Given};
-pub(super) use safety::Reads;
 use safety::Safety;
+pub(super) use safety::{Link, Links, Reads, UnlinkedRead};
 use shape::Shape;
 
 /// What a predicate is used for.
@@ -213,14 +213,27 @@ impl DatomPredicate {
         self.safety.as_ref().map(|safety| safety.reads(present)).unwrap_or_default()
     }
 
+    /// How a policy reaches the facts that it reads for `actor`.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub(super) fn links(&self, present: &Db, actor: &Actor) -> Result<Links, Error> {
+        let Some(safety) = &self.safety else { return Ok(Links::default()) };
+        safety.links(present, actor, &self.written(actor))
+    }
+
+    /// The arguments that are the same for all datoms. Nil stands for a missing claim.
+    fn written(&self, actor: &Actor) -> Inputs {
+        self.call.given.iter().map(|given| given.value(Some(actor)).unwrap_or(Datum::Nil)).collect()
+    }
+
     /// Likely mistakes in a policy and in the claims of `actor`.
     ///
     /// # Errors
     /// Store errors.
     pub(super) fn warnings(&self, present: &Db, actor: &Actor) -> Result<Vec<String>, Error> {
         let Some(safety) = &self.safety else { return Ok(Vec::new()) };
-        let value = |given: &Given| given.value(Some(actor)).unwrap_or(Datum::Nil);
-        let written: Inputs = self.call.given.iter().map(value).collect();
+        let written = self.written(actor);
         let inputs = self.resolved(States::of(present), written.clone())?;
         let mut warnings = Vec::new();
         for warning in safety.warnings(present, &self.call, actor, &written, &inputs) {

@@ -27,9 +27,29 @@ const SCHEMA: &str = r#"[
  {:db/ident :p/named? :db/fn {:params [?a] :where [[?a :db/ident ?n] [(namespace ?n) ?ns] [(= ?ns "x")]]}}
  {:db/ident :p/by-entity?
   :db/fn {:params [?e] :where [[(entity $ ?e) ?m] [(get-in ?m [:x/list :x/member]) [?who ...]] [(= ?who "a")]]}}
+ {:db/ident :p/same-tenant?
+  :db/fn {:params [?e] :where [[?l :x/id 10] [?l :x/member ?who] [?e :x/tenant ?who]]}}
+ {:db/ident :p/or-admin?
+  :db/fn {:params [?e] :where [[?l :x/id 11] (or-join [?e ?l] [?e :x/list ?l] (and [?l :x/member "a"] [?e :x/id]))]}}
+ {:db/ident :p/nested?
+  :db/fn {:params [?e] :rules [[(in ?e) [?e :x/member "a"]] [(in ?e) [?e :x/list ?l] (in ?l)]] :where [(in ?e)]}}
+ {:db/ident :p/has-row? :db/fn {:params [?e] :where [[?row :x/list ?e] [?row :x/tenant "a"]]}}
+ {:db/ident :p/target? :db/fn {:params [?v] :where [[?v :x/member "a"]]}}
  {:db/ident :p/unlisted? :db/fn {:params [?e] :where [[?e :x/list ?l] [?l :x/member "a"]]}}]"#;
 
-const POLICIES: [&str; 5] = ["p/unlisted?", "p/tenant?", "p/text?", "(p/added? ?e ?added)", "p/member?"];
+const POLICIES: [&str; 11] = [
+    "p/unlisted?",
+    "p/tenant?",
+    "p/text?",
+    "(p/added? ?e ?added)",
+    "p/member?",
+    "p/by-entity?",
+    "p/same-tenant?",
+    "p/or-admin?",
+    "p/nested?",
+    "p/has-row?",
+    "(p/target? ?v)",
+];
 
 type Fact = (EntityId, AttrId, Value);
 
@@ -119,7 +139,7 @@ fn lists(options: Options) -> Db {
 
 #[test]
 fn a_consumer_holds_exactly_what_it_can_read() {
-    const SEEDS: u64 = 60;
+    const SEEDS: u64 = 132;
     let mut deletions = 0;
     for seed in seeds(0..SEEDS) {
         let (random, policy) = (&mut Random(seed), POLICIES[seed as usize % POLICIES.len()]);
@@ -176,24 +196,35 @@ fn ordinary_changes_need_no_resync_and_a_replay_shows_no_deleted_row() {
 }
 
 #[test]
-fn a_row_that_becomes_hidden_without_changing_causes_one_resync() {
-    let rows = "[{:x/id 1 :x/list [:x/id 10]} {:x/id 2 :x/list [:x/id 10]}]";
-    // The feed follows the references that a pattern names, but not those of an entity, so it notices only the deletion.
-    for (policy, after_removal) in [("p/unlisted?", (0, 1)), ("p/by-entity?", (4, 0))] {
-        let mut db = lists(Options::default());
-        let mut consumer = Consumer::new(policy, &db);
-        db = commit(&db, rows);
+fn one_row_among_many_that_becomes_hidden_causes_a_resync() {
+    let function = r#"[{:db/ident :p/open?
+      :db/fn {:params [?e] :where [[?e :x/list ?l] (or-join [?e ?l] [?e :x/tenant "a"] [?l :x/member "a"])]}}]"#;
+    for count in [300, 5000] {
+        let row = |id| {
+            format!("{{:x/id {id} :x/list [:x/id 10] :x/tenant \"{}\"}}", if id == 250 { "b" } else { "a" })
+        };
+        let rows = format!("[{}]", String::from_iter((100..100 + count).map(row)));
+        let db = commit(&commit(&lists(Options::default()), function), &rows);
+        let mut consumer = Consumer::new("p/open?", &db);
+        // Neither a new row nor the members of another list affect the existing rows.
+        let db = commit(&db, r#"[{:x/id 1 :x/list [:x/id 10]} {:x/id 11 :x/member "b"}]"#);
         consumer.catch_up(&db);
-        for (text, expected) in [
-            ("[[:db/retract [:x/id 10] :x/member \"a\"]]", after_removal),
-            ("[[:db/retractEntity [:x/id 1]]]", (0, 1)),
-            ("[[:db/retractEntity [:x/id 2]]]", (0, 1)),
-        ] {
-            db = commit(&db, text);
-            assert_eq!(consumer.catch_up(&db), []);
-            assert_eq!((consumer.copy.len(), consumer.resyncs), expected, "{policy}: {text}");
-        }
+        assert_eq!(consumer.resyncs, 0);
+        let db = commit(&db, r#"[[:db/retract [:x/id 10] :x/member "a"] [:db/retractEntity [:x/id 1]]]"#);
+        consumer.catch_up(&db);
+        assert_eq!((consumer.resyncs, consumer.copy), (1, facts(&restricted(&db, "p/open?"))));
     }
+}
+
+#[test]
+fn an_entity_that_a_key_selects_matters_only_if_it_changes() {
+    let db = commit(&lists(Options::default()), r#"[{:x/id 1 :x/tenant "b"}]"#);
+    let mut consumer = Consumer::new("p/same-tenant?", &db);
+    let db = commit(&db, r#"[{:x/id 2 :x/member "b"} {:x/id 11 :x/member "b"}]"#);
+    consumer.catch_up(&db);
+    assert_eq!((consumer.copy.len(), consumer.resyncs), (0, 0));
+    consumer.catch_up(&commit(&db, r#"[{:x/id 10 :x/member "b"}]"#));
+    assert_eq!((consumer.copy.len(), consumer.resyncs), (2, 1));
 }
 
 #[test]

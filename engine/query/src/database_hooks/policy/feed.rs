@@ -8,27 +8,24 @@
 //!
 //! If a consumer that applies these datoms could diverge from what it can read, the feed sends a resync mark.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod affected;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
 use annals_db::internal::{overlapped, ranges_ahead};
 use annals_db::{
-    Actor, AttrId, Attribute, Batch, Columns, Datom, Db, EntityId, Keyword, Partition, Range, T, TxBody,
-    Value, ValueRef,
+    Actor, AttrId, Attribute, Batch, Columns, Datom, Db, EntityId, Keyword, Range, T, TxBody, Value,
 };
 use annals_edn::{Edn, Error};
 use rustc_hash::FxHashSet;
 
 use super::read::ReadPolicy;
 use super::{Policies, concealed};
-use crate::database_hooks::predicate::{Reads, States, is_transient};
+use crate::database_hooks::predicate::{Links, Reads, States, is_transient};
+use affected::affected;
 
-/// The number of unchanged facts of an entity whose verdicts are compared.
-const MAX_COMPARED_FACTS: usize = 1024;
-/// The number of unchanged entities whose verdicts are compared, and how many of them one reference leads to.
-const MAX_NEIGHBORS: usize = 32;
-const NEIGHBORS_PER_STEP: usize = 4;
 /// The number of past states that are kept, which suffices for consecutive transactions.
 const KEPT_STATES: usize = 4;
 
@@ -40,6 +37,8 @@ pub struct FeedReader {
     start: T,
     synced: T,
     reads: Reads,
+    /// one for each predicate
+    links: Vec<Links>,
     /// the names of the stored functions that the policy consists of
     functions: Vec<Keyword>,
     /// whether a retraction can have another verdict than its assertion
@@ -79,11 +78,12 @@ impl FeedReader {
         (start, synced): (T, T),
     ) -> Result<FeedReader, Error> {
         let (mut reads, mut functions, mut reads_time) = (Reads::default(), Vec::new(), false);
+        let mut links = Vec::new();
         for predicate in &read {
             let compiled = policies.compiled(predicate, &present).map_err(concealed)?;
             let own = compiled.reads(&present);
+            links.push(compiled.links(&present, &actor).map_err(concealed)?);
             reads.attributes.extend(own.attributes);
-            reads.of_others.extend(own.of_others);
             reads.names |= own.names;
             functions.extend(compiled.functions().iter().map(|function| function.name.clone()));
             reads_time |= compiled.columns().has(Columns::T) || compiled.columns().has(Columns::ADDED);
@@ -99,6 +99,7 @@ impl FeedReader {
             start,
             synced,
             reads,
+            links,
             functions,
             reads_time,
             has_history,
@@ -160,11 +161,11 @@ impl FeedReader {
             return Ok(false);
         }
         let Some(old) = self.state(policies, T(body.t.0 - 1), Accuracy::Exact)? else { return Ok(true) };
-        let asserted = assertions(&old.whole, hidden)?;
-        let held: FxHashSet<Datom> = old.verdicts.shown(asserted.clone())?.into_iter().collect();
-        let unseen = asserted.into_iter().filter(|datom| !held.contains(datom));
-        let needs_resync = self.was_sent_earlier(policies, unseen, body.t)?
-            || changes_verdicts((&old, new), &affected(&self.reads, &old.whole, body)?, &old.whole, body)?;
+        let held = old.verdicts.shown(assertions(&old.whole, hidden)?)?;
+        let needs_resync = match affected(&self.reads, &self.links, &old.whole, body)? {
+            Some(entities) => changes_verdicts((&old, new), &entities, &old.whole, body)?,
+            None => true,
+        };
         sent.extend(held.into_iter().map(|datom| Datom { t: body.t, added: false, ..datom }));
         Ok(needs_resync)
     }
@@ -189,7 +190,7 @@ impl FeedReader {
             added: true,
             ..datom.clone()
         }));
-        let entities = affected(&self.reads, &first.whole, body)?;
+        let Some(entities) = affected(&self.reads, &self.links, &first.whole, body)? else { return Ok(true) };
         for t in [self.synced, T(body.t.0 - 1)] {
             let Some(old) = self.state(policies, t, Accuracy::View)? else { return Ok(true) };
             if !old.verdicts.shown(held.clone())?.is_empty()
@@ -228,27 +229,6 @@ impl FeedReader {
             (attr::IDENT, _) => self.reads.names,
             _ => false,
         }
-    }
-
-    /// True if the consumer holds one of `facts`, which have become hidden through a change to another entity.
-    fn was_sent_earlier(
-        &mut self,
-        policies: &Policies,
-        facts: impl Iterator<Item = Datom>,
-        t: T,
-    ) -> Result<bool, Error> {
-        let mut by_t: BTreeMap<T, Vec<Datom>> = BTreeMap::new();
-        for fact in facts.filter(|_| !self.reads.of_others.is_empty()) {
-            by_t.entry(fact.t.max(self.synced).max(self.start)).or_default().push(fact);
-        }
-        by_t.remove(&T(t.0 - 1));
-        for (received, facts) in by_t {
-            let Some(then) = self.state(policies, received, Accuracy::View)? else { return Ok(true) };
-            if !then.verdicts.shown(facts)?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// The state at `t`; `None` if it is no longer stored, or the policy could not be evaluated then.
@@ -299,36 +279,6 @@ fn includes(attributes: &[Option<AttrId>], a: AttrId) -> bool {
     attributes.contains(&None) || attributes.contains(&Some(a))
 }
 
-/// The entities of `db` that `body` may hide or reveal: those that it changes in a way that matters to the policy, and a
-/// sample of those from which the policy follows references to a change.
-fn affected(reads: &Reads, db: &Db, body: &TxBody) -> Result<BTreeSet<EntityId>, Error> {
-    let changed = |attributes| body.datoms.iter().filter(move |datom| includes(attributes, datom.a));
-    let ends = |datom: &Datom| [Some(datom.e), if let Value::Ref(e) = datom.v { Some(e) } else { None }];
-    let mut found: BTreeSet<EntityId> = changed(&reads.of_others).flat_map(ends).flatten().collect();
-    let is_reference = |a: &&AttrId| db.schema().attribute(**a).is_some_and(|attribute| attribute.is_ref());
-    let references: BTreeSet<AttrId> =
-        reads.attributes.iter().flatten().filter(is_reference).copied().collect();
-    let (mut open, mut batch, limit) =
-        (VecDeque::from_iter(found.clone()), Batch::new(None), found.len() + MAX_NEIGHBORS);
-    while let Some(e) = open.pop_front().filter(|_| found.len() < limit) {
-        for &a in &references {
-            let mut neighbors = Vec::new();
-            if db.scan(&Range::attr_value(a, Value::Ref(e)), Columns::E).next(&mut batch)? {
-                neighbors.extend(batch.e.iter().take(NEIGHBORS_PER_STEP).map(|e| EntityId(*e)));
-            }
-            if db.scan(&Range::entity_attr(e, a), Columns::V).next(&mut batch)? {
-                let values = (0..batch.rows.min(NEIGHBORS_PER_STEP)).map(|row| batch.v.get(row));
-                neighbors
-                    .extend(values.filter_map(|v| if let ValueRef::Ref(e) = v { Some(e) } else { None }));
-            }
-            open.extend(neighbors.into_iter().filter(|neighbor| found.insert(*neighbor)));
-        }
-    }
-    found.extend(changed(&reads.attributes).map(|datom| datom.e));
-    found.retain(|e| e.partition() != Partition::USER || e.counter() < db.next_counter());
-    Ok(found)
-}
-
 /// The assertions in `db` that `retractions` end.
 fn assertions(db: &Db, retractions: &[Datom]) -> Result<Vec<Datom>, Error> {
     let mut found = Vec::new();
@@ -351,16 +301,17 @@ fn changes_verdicts(
     let (mut batch, mut ahead) = (Batch::new(None), ranges_ahead(db));
     for (number, &e) in entities.iter().enumerate() {
         ahead.advance(number, || entities.iter().map(|e| Range::entity(*e)).enumerate().skip(number));
-        let (mut scan, mut facts) = (db.scan(&Range::entity(e), Columns::ALL), Vec::new());
-        while facts.len() < MAX_COMPARED_FACTS && scan.next(&mut batch)? {
+        let mut scan = db.scan(&Range::entity(e), Columns::ALL);
+        while scan.next(&mut batch)? {
             let fact = |row: usize| {
                 let (a, v) = (AttrId(batch.a[row]), batch.v.get(row).to_value());
                 Datom { e, a, v, t: T(batch.t[row]), added: true }
             };
-            facts.extend((0..batch.rows).map(fact).filter(|fact| !retracted.contains(&(e, fact.a, &fact.v))));
-        }
-        if old.verdicts.shown(facts.clone())? != new.verdicts.shown(facts)? {
-            return Ok(true);
+            let mut facts = Vec::from_iter((0..batch.rows).map(fact));
+            facts.retain(|fact| !retracted.contains(&(e, fact.a, &fact.v)));
+            if old.verdicts.shown(facts.clone())? != new.verdicts.shown(facts)? {
+                return Ok(true);
+            }
         }
     }
     Ok(false)

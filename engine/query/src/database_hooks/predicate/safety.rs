@@ -19,6 +19,7 @@ use super::call::CallQuery;
 use crate::values::datum::Datum;
 use claims::ClaimTypes;
 use flow::Flow;
+pub(in crate::database_hooks) use flow::{Link, Links, UnlinkedRead};
 use guards::Guards;
 use renames::Renames;
 use rewrite::number_forms;
@@ -35,9 +36,7 @@ pub(super) struct Safety {
 pub(in crate::database_hooks) struct Reads {
     /// `None` stands for an attribute that is known only at run time
     pub attributes: Vec<Option<AttrId>>,
-    /// those of them that it reads of other entities than that of the datom
-    pub of_others: Vec<Option<AttrId>>,
-    /// those of the latter that it reads of other entities than the transaction of the datom
+    /// those of them that it reads of other entities than the entity and the transaction of the datom
     pub of_unrelated: Vec<Option<AttrId>>,
     /// whether it holds names in variables, so that a rename can change its result
     pub names: bool,
@@ -102,6 +101,14 @@ impl Safety {
             )
         }));
         all
+    }
+
+    /// How the predicate reaches the facts that it reads, for a caller with these `inputs`.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub(super) fn links(&self, db: &Db, actor: &Actor, inputs: &[Datum]) -> Result<Links, Error> {
+        self.flow.links(db, &self.flow.values(Some(actor), inputs))
     }
 
     /// The facts that the predicate reads.

@@ -4,6 +4,7 @@
 //! if its values follow from the arguments and the caller alone.
 
 mod flatten;
+mod links;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::database_hooks::predicate::call::Part;
 use crate::functions::Function;
 use crate::syntax::ast::{Binding, VarId};
 use crate::values::datum::{Datum, show};
+pub(in crate::database_hooks) use links::{Link, Links, UnlinkedRead};
 
 /// The maximum number of argument combinations for which a call on fixed variables is evaluated.
 const MAX_COMBINATIONS: usize = 1 << 16;
@@ -36,6 +38,12 @@ pub(super) struct Flow {
     pub reads_names: bool,
     /// whether a nested query selects a part of the datom among others, as by a limit
     has_ranking: bool,
+    /// whether a nested query selects some of its rows, as by a limit
+    omits_rows: bool,
+    /// whether a nested query has a pull
+    has_pull: bool,
+    /// the atoms that are recursive calls of rules
+    recursions: Vec<usize>,
     /// the calls that bind fixed variables, each after those that bind its arguments
     derivations: Vec<usize>,
 }
@@ -96,6 +104,8 @@ pub(super) struct Site {
     pub is_negative: bool,
     /// the number of negations around it
     pub depth: u32,
+    /// the numbers of the conjunctions around it, outermost first
+    pub conjunctions: Vec<u32>,
     /// it is in one of several branches
     pub is_alternative: bool,
     /// a clause next to it, or around it, selects the attribute of the datom
@@ -246,7 +256,6 @@ impl Flow {
             for a in attributes.into_iter().filter(|a| *a != Some(attr::IDENT)) {
                 reads.attributes.push(a);
                 let is = |part| e.is_some_and(|e| self.parts.contains(&(part, e)));
-                reads.of_others.extend((!is(Part::E)).then_some(a));
                 reads.of_unrelated.extend((!is(Part::E) && !is(Part::Tx)).then_some(a));
             }
         }

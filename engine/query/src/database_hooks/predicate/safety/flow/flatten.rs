@@ -38,6 +38,8 @@ struct Scope<'a> {
 struct Flattener<'a> {
     flow: Flow,
     schema: &'a Arc<Schema>,
+    /// the number of conjunctions so far
+    conjunctions: u32,
 }
 
 impl Flow {
@@ -50,13 +52,14 @@ impl Flow {
         let mut shapes = vec![InputShape::Db(schema.clone()); call.sources];
         shapes.resize(query.inputs.len(), InputShape::Data);
         let checked = &check(&query, Some(&call.rules), &shapes)?;
-        let mut flattener = Flattener { flow: Flow::default(), schema };
+        let mut flattener = Flattener { flow: Flow::default(), schema, conjunctions: 0 };
         let mut scope = Scope::of(&checked.query);
         let site = Site {
             span: Span::NONE,
             is_positive: true,
             is_negative: false,
             depth: 0,
+            conjunctions: Vec::new(),
             is_alternative: false,
             is_attribute_named: false,
             guards: Vec::new(),
@@ -132,6 +135,8 @@ impl Flattener<'_> {
 
     fn conjunction(&mut self, clauses: &[Clause], scope: &mut Scope<'_>, outer: &Site) {
         let mut site = outer.clone();
+        self.conjunctions += 1;
+        site.conjunctions.push(self.conjunctions);
         clauses.iter().for_each(|clause| self.note_attributes(clause, scope));
         for clause in clauses {
             if let Clause::Predicate(Call { function, args, .. }) = clause
@@ -256,6 +261,7 @@ impl Flattener<'_> {
     fn rule(&mut self, call: &RuleCall, scope: &mut Scope<'_>, site: Site) {
         let args: Vec<VarId> = call.args.iter().map(|arg| self.term(*arg, scope)).collect();
         if scope.rules.contains(&call.rule) {
+            self.flow.recursions.push(self.flow.atoms.len());
             return self.add(Form::Opaque(args), site);
         }
         let branches = &scope.query.rules[call.rule].branches;
@@ -301,8 +307,9 @@ impl Flattener<'_> {
                 _ => {}
             }
         }
-        self.flow.reads_names |=
+        self.flow.has_pull |=
             query.find.elements.iter().any(|element| matches!(element, FindElem::Pull { .. }));
+        self.flow.reads_names |= self.flow.has_pull;
         let columns = result_columns(query, result).filter(|columns| {
             let is_free = |(element, _): (&FindElem, _)| {
                 matches!(element, FindElem::Var(var, _) if !scope.vars.contains_key(var))
@@ -318,6 +325,7 @@ impl Flattener<'_> {
                 Some(outer) => {
                     scope.vars.insert(element.var(), outer);
                     scope.returned.push(outer);
+                    self.flow.omits_rows |= omits_rows(query);
                     self.flow.has_ranking |=
                         omits_rows(query) && self.flow.parts.iter().any(|(_, var)| *var == outer);
                 }
