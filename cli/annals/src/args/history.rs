@@ -98,7 +98,7 @@ pub struct RevertArguments {
     /// Revert the range that starts at this t, transaction id or #inst (inclusive)
     #[arg(long, value_name = "T", value_parser = time_point, conflicts_with = "transaction")]
     pub from: Option<v1::TimePoint>,
-    /// End the range before this t, transaction id or #inst [default: after the latest transaction]
+    /// End the range before this t, transaction id or #inst. Required with --from, except for a dry run
     #[arg(long, value_name = "T", value_parser = time_point, conflicts_with = "transaction")]
     pub to: Option<v1::TimePoint>,
     /// Show the effect without committing it

@@ -13,11 +13,11 @@ use annals_wire::v1::time_point::Point;
 use annals_wire::v1::{StreamOptions, TimePoint};
 
 use crate::args::{DiffArguments, HistoryFormat};
-use crate::commands::import::has_policy;
 use crate::commands::{Outcome, catch_up};
 use crate::export::reader::Reader;
 use crate::export::references::is_transaction;
-use crate::history::log::{Datom, Log, TX_BASE, at, first_t, t_of};
+use crate::history::hidden::check_visible;
+use crate::history::log::{Datom, Log, TX_BASE, at, first_t, latest_t, t_of};
 use crate::history::names::Names;
 use crate::history::print::{Change, print_changes};
 use crate::output::note;
@@ -27,7 +27,7 @@ pub async fn run(client: &Client, arguments: &DiffArguments) -> Outcome {
     let timeout_ms = arguments.timeout.map_or(0, |timeout| timeout.as_millis() as u32);
     let read = Read { options: StreamOptions { timeout_ms, ..StreamOptions::default() }, ..Read::default() };
     let reader = Reader { client, database: &arguments.database, read };
-    let latest = Log::open(&reader, None, Some(at(0))).await?.basis_t().cast_signed();
+    let latest = latest_t(&reader).await?;
     let from = resolve(&reader, arguments.from, latest).await?;
     let to = resolve(&reader, arguments.to.unwrap_or(at(latest)), latest).await?;
     if from > to {
@@ -36,19 +36,12 @@ pub async fn run(client: &Client, arguments: &DiffArguments) -> Outcome {
     }
     let names = Names::read(&reader).await?;
     let changes = net_changes(&reader, &names, from, to).await?;
+    // The log is read under the policy's latest verdicts, so the check covers the transactions up to now.
+    check_visible(&reader, &[from, to], latest_t(&reader).await?).await?;
     let format = HistoryFormat::or_default(arguments.format);
     print_changes(&reader, &names, &changes, format).await?;
-    // The warning depends only on the caller's grants, so it reveals nothing.
-    let is_restricted = has_policy(client, &arguments.database).await;
     if changes.is_empty() && format == HistoryFormat::Text {
-        let kind = if is_restricted { "readable differences" } else { "differences" };
-        note(format_args!("no {kind} between t {from} and t {to}"));
-    }
-    if is_restricted {
-        note(
-            "warning: this omits the facts that your policy hides now, which usually includes deleted entities; \
-             a caller without a policy can list them",
-        );
+        note(format_args!("no differences between t {from} and t {to}"));
     }
     Ok(ExitCode::SUCCESS)
 }

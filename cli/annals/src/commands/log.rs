@@ -11,7 +11,8 @@ use crate::commands::{Outcome, read};
 use crate::export::reader::Reader;
 use crate::failure::Failure;
 use crate::history::entity::{self, Versions};
-use crate::history::log::{Log, Transaction};
+use crate::history::hidden::check_visible;
+use crate::history::log::{Log, Transaction, first_t};
 use crate::history::print::LogPrinter;
 use crate::inputs;
 
@@ -31,6 +32,11 @@ pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
     let (printer, left) = (LogPrinter::new(&reader, format), arguments.limit.unwrap_or(u64::MAX));
     let mut page = Page { printer, skip: arguments.offset, left };
     let mut source = Committed::open(&reader, arguments, entity).await?;
+    if let (Some(from), None) = (arguments.from, entity)
+        && let Some(first) = first_t(&reader, from).await?
+    {
+        check_visible(&reader, &[first - 1], source.basis_t().cast_signed()).await?;
+    }
     while page.left > 0
         && let Some(transaction) = source.next().await?
     {

@@ -134,6 +134,14 @@ pub async fn first_t(reader: &Reader<'_>, point: TimePoint) -> Result<Option<i64
     Ok(results.next().await?.and_then(datom_in).map(|(t, _)| t))
 }
 
+/// The latest t of the database.
+///
+/// # Errors
+/// The request fails.
+pub async fn latest_t(reader: &Reader<'_>) -> Result<i64, Error> {
+    Ok(Log::open(reader, None, Some(at(0))).await?.basis_t().cast_signed())
+}
+
 /// The point of transaction `t`.
 pub fn at(t: i64) -> TimePoint {
     TimePoint { point: Some(Point::TOrTx(t)) }

@@ -9,17 +9,17 @@ use std::process::ExitCode;
 
 use annals_client::With;
 use annals_edn::internal::counted;
-use annals_edn::{Error, Kind, Subcode};
+use annals_edn::{Code, Error, Kind, Subcode};
 
 use super::constraints::{AddedConstraints, open_suspensions, restore, suspend};
 use super::record::Record;
 use super::{CONFIRM_HINT, speculate, unless_closed};
 use crate::args::RevertArguments;
 use crate::commands::Outcome;
-use crate::commands::import::has_policy;
 use crate::export::reader::Reader;
 use crate::export::references::{is_transaction, is_users};
 use crate::failure::Failure;
+use crate::history::hidden::check_visible;
 use crate::history::log::{Datom, Log, Transaction};
 use crate::history::names::{Names, Stamp};
 use crate::history::print::{Text, describe};
@@ -57,14 +57,16 @@ struct Step {
 }
 
 pub(super) async fn run(reader: &Reader<'_>, arguments: &RevertArguments) -> Outcome {
+    if arguments.to.is_none() && !arguments.dry_run {
+        let message = "--from needs --to, because later transactions may be those of other writers";
+        let hint =
+            "list the transactions with --dry-run or 'annals log', and pass the first t to keep as --to";
+        return Err(Error::new(Code::InvalidArgument, message).hint(hint).into());
+    }
     let names = Names::read(reader).await?;
     let mut plan = Plan::read(reader, &names, arguments).await?;
+    check_visible(reader, &[plan.from - 1, plan.to - 1], plan.basis).await?;
     let records = plan.drop_reverted(reader).await?;
-    if has_policy(reader.client, reader.database).await {
-        note(
-            "warning: this skips the transactions whose changes your policy hides, which usually includes deletions",
-        );
-    }
     plan.warn_of_later_changes();
     if plan.steps.is_empty() && open_suspensions(reader, plan.from).await?.is_empty() {
         match plan.done.len() {

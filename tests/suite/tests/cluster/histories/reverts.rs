@@ -67,9 +67,10 @@ fn a_range_keeps_the_schema_stops_at_a_conflict_and_never_reverts_twice() {
 
         cli.ok("revert d 8 --yes");
         assert!(
-            cli.ok("revert d --from 3 --yes").contains("2 transactions with 3 changes to revert, 3 already")
+            cli.ok("revert d --from 3 --to 12 --yes")
+                .contains("2 transactions with 3 changes to revert, 3 already")
         );
-        for range in ["--from 3", "--from 3 --to 8"] {
+        for range in ["--from 3 --to 14", "--from 3 --to 8"] {
             assert!(cli.ok(&format!("revert d {range} --yes")).starts_with("nothing left to revert"));
         }
         assert_eq!((ask(cli, "d", VALUES, "").as_str(), latest_t(cli, "d")), ("[1]", 13));
@@ -97,7 +98,7 @@ fn the_constraints_that_a_range_added_last_are_off_only_until_it_is_reverted() {
     cli.ok("revert d --from 2 --to 6 --yes");
     assert_eq!(ask(&cli, "d", VALUES, ""), "[]");
     assert!(errors(&cli.run("transact d", "[{:next 7}]")).contains("REFERENCE_NOT_FOUND"));
-    assert!(cli.ok("revert d --from 2 --yes").starts_with("nothing left to revert"));
+    assert!(cli.ok("revert d --from 2 --to 99 --yes").starts_with("nothing left to revert"));
 }
 
 #[test]
@@ -113,13 +114,13 @@ fn a_range_suspends_only_constraints_that_the_earlier_data_satisfies() {
         let backfill = "[{:db/id 1 :next 1}] [{:db/id 1 :n 1}]";
         cli.create(database, &format!("[{schema}] {backfill} [{constraint}]"));
         cli.fails(&format!("revert {database} --from 3 --dry-run"), error);
-        cli.fails(&format!("revert {database} --from 3 --yes"), error);
+        cli.fails(&format!("revert {database} --from 3 --to 5 --yes"), error);
         assert_eq!(latest_t(&cli, database), 4);
     }
     let rows = "[{:db/id 1 :n 1 :next 1}] [{:db/id 2 :n 2 :next 3}] [{:db/id 3 :n 3 :next 2}]";
     cli.create("valid", &format!("[{schema}] {rows} [{rule} {spec}]"));
     cli.ok("revert valid --from 3 --dry-run");
-    cli.ok("revert valid --from 3 --yes");
+    cli.ok("revert valid --from 3 --to 6 --yes");
     assert_eq!(ask(&cli, "valid", VALUES, ""), "[1]");
     assert!(errors(&cli.run("transact valid", "[{:n 7 :next 7}]")).contains("REFERENCE_NOT_FOUND"));
 }
@@ -137,7 +138,7 @@ fn a_range_says_how_the_reverts_that_it_skips_may_matter() {
 
     cli.create("pair", &format!("[{schema}] [{{:db/id 1 :n 1}}] [{{:db/id 1 :n 2}}] [{{:db/id 1 :n 1}}]"));
     cli.ok("revert pair 2 --yes");
-    let error = cli.fails("revert pair --from 2 --yes", "revert pair 5', and resume with");
+    let error = cli.fails("revert pair --from 2 --to 6 --yes", "revert pair 5', and resume with");
     assert!(error.contains("--from 2 --to 5'"), "{error}");
     cli.ok("revert pair 5 --yes");
     cli.ok("revert pair --from 2 --to 5 --yes");
@@ -192,23 +193,36 @@ fn a_file_is_imported_again_after_its_import_is_reverted() {
         for _ in 0..2 {
             cli.ok(&format!("import {database} items.csv --namespace items --yes"));
             assert_eq!(count(), "12000");
-            cli.ok(&format!("revert {database} --from 1 --yes"));
+            cli.ok(&format!("revert {database} --from 1 --to {} --yes", latest_t(cli, database) + 1));
             assert_eq!(count(), "nil");
         }
     }
 }
 
 #[test]
-fn a_diff_under_a_policy_says_that_deletions_may_be_missing() {
+fn a_range_without_an_end_is_only_previewed() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    cli.create("d", &format!("[{}] [{{:n 1}}] [{{:n 2}}]", attribute("n", "long", "")));
+    cli.fails("revert d --from 2 --yes", "--from needs --to");
+    assert!(cli.ok("revert d --from 2 --dry-run").contains("t 2 to 3: 2 transactions"));
+    cli.ok("revert d --from 2 --to 3 --yes");
+    assert_eq!(ask(&cli, "d", VALUES, ""), "[2]");
+}
+
+#[test]
+fn commands_fail_if_a_policy_hides_a_deletion_in_their_range() {
     let folder = Folder::serving(&[]);
     let predicate = "{:db/ident :row/has-n? :db/fn {:params [?e] :where [[?e :n 1]]}}";
-    let changes = "[{:db/id 1 :n 1} {:db/id 2 :n 1}] [[:db/retractEntity 1] [:db/retractEntity 2]] []";
+    let changes =
+        "[{:db/id 1 :n 1} {:db/id 2 :n 2}] [] [[:db/retractEntity 1]] [[:db/retractEntity 2]] [{:n 1}]";
     folder.create("d", &format!("[{} {predicate}] {changes}", attribute("n", "long", "")));
     let tenant = as_writer(&folder, "tenant", "--database d --read-policy '(row/has-n? ?e)'");
-    let notes = |cli: &Cli, options: &str| errors(&cli.output(&format!("diff d {options}")));
-    assert!(notes(&tenant, "2 --format text").starts_with("no readable differences between t 2 and t 4"));
-    let warning = notes(&tenant, "2 --format json");
-    assert!(warning.contains("deleted entities"), "{warning}");
-    assert_eq!(notes(&tenant, "3 --format json"), warning);
-    assert_eq!(notes(&folder, "3 --format text"), "no differences between t 3 and t 4\n");
+    for command in ["diff d 3", "diff d 1 2", "log d --from 3", "revert d --from 3 --to 7 --yes"] {
+        tenant.fails(command, "t 4 may have deleted");
+    }
+    // The deletion of a row that it could never read does not affect the caller.
+    assert!(tenant.ok("diff d 4 --format text").contains("+ :n 1"));
+    assert!(tenant.ok("log d --from 5 --format text").contains("+ :n 1"));
+    assert_eq!(latest_t(&folder, "d"), 6);
 }

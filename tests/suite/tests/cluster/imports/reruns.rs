@@ -231,7 +231,7 @@ fn a_sql_import_with_other_options_keeps_the_foreign_keys_of_a_reverted_one() {
     let folder = Folder::empty();
     let import = sqlite(&folder, 10);
     let cli = imported(&folder, &format!("{import} --foreign-keys"));
-    cli.ok("revert stock --from 1 --yes");
+    cli.ok("revert stock --from 1 --to 999 --yes");
     cli.ok(&import.replace("--batch 2", "--batch 3"));
     assert_eq!(count(&cli), 10);
     assert_exit(&cli.run("transact stock", "[[:db/retractEntity [:part/n 9]]]"), 16, "ENTITY_REFERENCED");
@@ -242,7 +242,7 @@ fn a_sql_import_restores_the_foreign_keys_that_an_abandoned_one_has_suspended() 
     let folder = Folder::empty();
     let import = sqlite(&folder, 10);
     let cli = imported(&folder, &format!("{import} --foreign-keys"));
-    cli.ok("revert stock --from 1 --yes");
+    cli.ok("revert stock --from 1 --to 999 --yes");
     cli.ok(&import.replace("--batch 2", "--batch 3"));
     let suspension = cli.ok(
         "query stock '[:find (max ?t) . :where [_ :db.ref/target _ ?tx false] [(tx->t ?tx) ?t]]' --history",
@@ -257,7 +257,7 @@ fn a_reverted_sql_import_is_not_reported_as_present_when_its_table_has_new_rows(
     let folder = Folder::empty();
     let import = sqlite(&folder, 5);
     let cli = imported(&folder, &import);
-    cli.ok("revert stock --from 1 --yes");
+    cli.ok("revert stock --from 1 --to 999 --yes");
     cli.transact("stock", "[{:part/n 77}]");
     assert_exit(&cli.output(&import), 12, "INVALID_ARGUMENT");
 }

@@ -322,7 +322,7 @@ fn a_second_import_that_added_the_checks_is_reverted() {
     let second = sqlite(&folder, "second.sqlite", &[table, cycle].concat());
     folder.ok(&["import", "d", &second.location, "--foreign-keys", "--batch", "5", "--yes"]);
     assert_eq!(count(":node/a"), 20);
-    folder.ok(&format!("revert d --from {from} --yes"));
+    folder.ok(&format!("revert d --from {from} --to 999 --yes"));
     assert_eq!((count(":node/a"), count(":invoice/id")), (0, 2));
     assert_outcomes(&folder, "d", &[("[{:node/a 9 :node/b 9 :node/next 8}]", "ENTITY_PRED")]);
 }
