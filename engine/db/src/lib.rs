@@ -64,7 +64,10 @@ pub use order::Index;
 pub use range::{Batch, Columns, Direction, Key, PackedBatch, PackedProbe, Probe, Range};
 pub use schema::{Attribute, Cardinality, Schema, Unique};
 pub use transaction::{TxBody, TxHead};
-pub use tx::{Call, Context, Fuel, Function, Functions, Guard, Limits, NoFunctions, transact, transact_as};
+pub use tx::{
+    Call, Computation, Context, Expansion, Fuel, Function, Functions, Guard, Limits, NoFunctions, Update,
+    transact, transact_as,
+};
 pub use value::{Value, ValueRef, ValueType};
 
 #[doc(hidden)]

@@ -36,6 +36,15 @@ pub struct ReadSet {
     regions: Box<[Region]>,
 }
 
+/// One question of a computation.
+pub(crate) enum Read {
+    /// the values of an attribute, or of all attributes, for one entity
+    Entity(Option<AttrId>, u64),
+    /// the entities that have the value with this [`value_hash`]
+    Value(AttrId, u64),
+    Region(Box<Region>),
+}
+
 /// An attribute, and the entities whose values of it were read.
 type Entities = (Option<AttrId>, Arc<[u64]>);
 

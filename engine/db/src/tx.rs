@@ -6,6 +6,7 @@
 //! linear in its size.
 
 mod ahead;
+mod calls;
 mod coverage;
 mod delete;
 mod directives;
@@ -45,7 +46,9 @@ use crate::transaction::TxBody;
 #[cfg(test)]
 pub(crate) use excise::end_excised;
 use functions::Caller;
-pub use functions::{Call, Fuel, Function, Functions, NoFunctions};
+pub use functions::{
+    Call, Computation, Expansion, Fuel, Function, Functions, NoFunctions, TempidLookup, Update,
+};
 pub use guard::{Guard, WritePredicate};
 pub use limits::Limits;
 pub use principal::recorded_principal;
@@ -72,7 +75,8 @@ pub struct Context<'a> {
 /// ([`settle`]); deleted entities ([`revival`]); the datoms of new attributes ([`mint`]) and excisions ([`excise`]); schema
 /// checks ([`install`]); checked references ([`references`]); entity specs ([`ensure`]); existing data under new
 /// constraints ([`coverage`]). Every stage except the last three sees only db-before. O(datoms · log n), unless the
-/// transaction adds a constraint. Any order of the forms produces the same datoms or the same error code.
+/// transaction adds a constraint. Any order of the forms produces the same datoms or the same error code, unless a call
+/// depends on an earlier form ([`calls`]).
 ///
 /// # Errors
 /// The reason for the rejection, with its code, the index and path of the form, the attribute and the value.
@@ -103,7 +107,7 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
         ));
     }
     let made = mint::NewAttributes::new();
-    let (mut expanded, deletions) = expand::expand(db, tx_data, context, &made, caller)?;
+    let (mut expanded, mut deletions, calls) = expand::expand(db, tx_data, context, &made, caller)?;
     let (named, directives) = (take(&mut expanded.named), take(&mut expanded.directives));
     let extended = (!made.is_empty()).then(|| db.with_attributes(&made));
     let seen = extended.as_ref().unwrap_or(db);
@@ -151,5 +155,14 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
     let body = Arc::new(body);
     ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, caller)?;
     coverage::check(db, &body, directives.checked, &places, caller)?;
+    calls.check(&calls::Evaluated {
+        db: readable,
+        creates_attributes: extended.is_some(),
+        body: &body,
+        places: &places,
+        deleted: &deletions.deleted,
+        tempids: &resolved.entities,
+        caller,
+    })?;
     Ok(body)
 }

@@ -92,15 +92,17 @@ impl Db {
         }
     }
 
+    /// Records a read of the values of `a` for `e`.
     #[inline]
-    pub(super) fn record_entity(&self, e: EntityId, a: AttrId) {
+    pub fn record_entity(&self, e: EntityId, a: AttrId) {
         if let Some(recorder) = &self.recorder {
             recorder.entities(Some(a), &[e.0]);
         }
     }
 
+    /// Records a read of the entities that have the value `v` for `a`.
     #[inline]
-    pub(super) fn record_value(&self, a: AttrId, v: &ValueRef<'_>) {
+    pub fn record_value(&self, a: AttrId, v: &ValueRef<'_>) {
         if let Some(recorder) = &self.recorder {
             recorder.values(a, [*v].into_iter());
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Db;
 use crate::Result;
-use crate::datoms::id::{AttrId, EntityId, Partition};
+use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::range::{Batch, Columns};
 use crate::schema::bootstrap::attr;
 use crate::transaction::TxBody;
@@ -75,6 +75,12 @@ impl Db {
             None => restriction,
         });
         db
+    }
+
+    /// This value with a restriction that also shows the datoms after its basis. They must be the caller's own writes.
+    pub(crate) fn showing_later_datoms(&self) -> Db {
+        let widen = |earlier| Arc::new(OrLater { earlier, basis: self.basis() }) as Arc<dyn Restriction>;
+        Db { restriction: self.restriction.clone().map(widen), ..self.clone() }
     }
 
     /// True if a read policy may hide datoms.
@@ -158,5 +164,34 @@ impl Restriction for Both {
 
     fn selects_by(&self, a: AttrId) -> bool {
         self.0.selects_by(a) || self.1.selects_by(a)
+    }
+}
+
+/// A restriction that applies only to the datoms up to `basis`.
+struct OrLater {
+    earlier: Arc<dyn Restriction>,
+    basis: T,
+}
+
+impl Restriction for OrLater {
+    fn columns(&self) -> Columns {
+        self.earlier.columns().with(Columns::T)
+    }
+
+    fn keep(&self, rows: &Batch) -> Result<Vec<bool>> {
+        let kept = self.earlier.keep(rows)?.into_iter().zip(&rows.t);
+        Ok(kept.map(|(is_kept, t)| is_kept || *t > self.basis.0).collect())
+    }
+
+    fn keep_entities(&self, _: &[u64]) -> Result<Vec<bool>> {
+        unreachable!("the result also depends on the t of a datom")
+    }
+
+    fn keep_entity(&self, _: u64) -> Result<bool> {
+        unreachable!("the result also depends on the t of a datom")
+    }
+
+    fn selects_by(&self, a: AttrId) -> bool {
+        self.earlier.selects_by(a)
     }
 }

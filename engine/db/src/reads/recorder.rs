@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Entities, ReadSet, Region, value_hash};
+use super::{Entities, Read, ReadSet, Region, value_hash};
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::AttrId;
 use crate::datoms::value::ValueRef;
@@ -64,6 +64,19 @@ impl Recorder {
         let mut reads = self.reads();
         reads.compact();
         (reads.take(), reads.has_overflowed)
+    }
+
+    /// Moves the reads so far to `out`, unsorted and with duplicates. For a few reads, this is much cheaper than
+    /// [`Recorder::finish`].
+    pub(crate) fn drain_into(&self, out: &mut Vec<Read>) {
+        let reads = &mut *self.reads();
+        for (a, entities) in &mut reads.entities {
+            out.extend(entities.drain(..).map(|e| Read::Entity(*a, e)));
+        }
+        out.extend(reads.values.drain(..).map(|(a, hash)| Read::Value(a, hash)));
+        let searched = reads.words.drain(..).map(|(a, _)| Region::of(Some(a)));
+        out.extend(reads.regions.drain(..).chain(searched).map(|region| Read::Region(Box::new(region))));
+        reads.held = 0;
     }
 
     /// Records a read of the values of `attribute` for each of `entities`.

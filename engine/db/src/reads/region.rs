@@ -79,7 +79,7 @@ impl Region {
         self.least.is_none() && self.greatest.is_none()
     }
 
-    pub(super) fn contains(&self, datom: &DatomRef<'_>) -> bool {
+    pub(crate) fn contains(&self, datom: &DatomRef<'_>) -> bool {
         self.attribute.is_none_or(|a| a == datom.a)
             && self.entities.contains(&datom.e.0)
             && self.least.as_ref().is_none_or(|least| least.as_ref().cmp_class(&datom.v).is_le())

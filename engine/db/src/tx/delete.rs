@@ -34,7 +34,7 @@ const MAX_FACTS_AHEAD: usize = 1 << 17;
 /// The entities that one transaction deletes.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    deleted: FxHashSet<EntityId>,
+    pub(super) deleted: FxHashSet<EntityId>,
     /// each deleted entity with each of its components
     parts: Vec<(EntityId, EntityId)>,
     /// the cascades that are not decided yet
@@ -190,7 +190,7 @@ impl Deletions {
     /// # Errors
     /// `DATOMS_CONFLICT`, `TX_TOO_LARGE`, `POLICY_DENIED`, `RESET_TX_INSTANT`, and store errors.
     pub(super) fn cascade(
-        mut self,
+        &mut self,
         db: &Db,
         resolved: &mut Resolved,
         (caller, limits): (&Caller<'_>, &Limits),

@@ -24,6 +24,7 @@ use crate::identify::{show, unwrapped_lookup_ref};
 use crate::schema::bootstrap::{self, attr};
 use crate::schema::{Attribute, Schema, TupleKind, Unique};
 use crate::tx::Context;
+use crate::tx::calls::{BuiltInRead, Calls};
 use crate::tx::delete::Deletions;
 use crate::tx::functions::Caller;
 use crate::tx::guard;
@@ -48,7 +49,7 @@ pub(super) fn expand(
     context: &Context<'_>,
     made: &mint::NewAttributes,
     caller: &Caller<'_>,
-) -> Result<(Expanded, Deletions)> {
+) -> Result<(Expanded, Deletions, Calls)> {
     let lookahead = Lookahead::new();
     let mut expander = Expander::new(db, context, made, caller, &lookahead);
     let mut refusals = Refusals::default();
@@ -70,7 +71,7 @@ pub(super) fn expand(
     )?;
     refusals.finish()?;
     expander.expand_reverts(forms)?;
-    Ok((expander.out, expander.deletions))
+    Ok((expander.out, expander.deletions, expander.calls))
 }
 
 /// tx-data is a list or a vector; nil is the empty one.
@@ -114,6 +115,7 @@ struct Expander<'a> {
     t: T,
     out: Expanded,
     deletions: Deletions,
+    calls: Calls,
     /// the transactions to revert, each with the position of its form
     reverts: BTreeMap<T, (Place, SchemaChanges)>,
     here: FormPosition,
@@ -144,6 +146,7 @@ impl<'a> Expander<'a> {
             t: T(db.basis().0 + 1),
             out: Expanded::default(),
             deletions: Deletions::default(),
+            calls: Calls::default(),
             reverts: BTreeMap::new(),
             here: FormPosition { place: Paths::form(0), attribute: None },
             bytes: 0,
@@ -319,6 +322,11 @@ impl<'a> Expander<'a> {
         if !is_lookup_ref && self.out.named.last() != Some(&e) && self.dialect() == Dialect::Native {
             self.out.named.push(e);
         }
+    }
+
+    /// Records that the effect of the current form depends on the values of `a` for `e`.
+    fn note_read(&mut self, e: EntityId, a: AttrId) {
+        self.calls.note_built_in(BuiltInRead { place: self.here.place, e, a });
     }
 
     fn own_entity(&self) -> EntityId {

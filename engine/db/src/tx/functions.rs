@@ -36,7 +36,7 @@ pub trait Functions: Sync {
     ///
     /// # Errors
     /// Any error that the function raises; `FUEL_EXHAUSTED`.
-    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn>;
+    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion>;
 
     /// Evaluates a predicate; only `true` passes. If `function` is `None`, `name` refers to a built-in predicate.
     ///
@@ -81,6 +81,40 @@ impl Function {
     }
 }
 
+/// The result of a transaction function.
+#[derive(Debug)]
+pub struct Expansion {
+    /// the forms that replace the call
+    pub tx_data: Edn,
+    /// by ascending form; may be empty if no two of them can be about the same value
+    pub updates: Vec<Update>,
+}
+
+/// A value in a returned form that may have been computed from an old value of the same attribute.
+#[derive(Debug)]
+pub struct Update {
+    /// the index of the form
+    pub form: u32,
+    /// `None` if it can be any attribute
+    pub attribute: Option<Keyword>,
+    /// updates with the same computation are one write
+    pub computation: Computation,
+    /// whether several rows with different operands have resulted in this one form
+    pub is_repeated: bool,
+}
+
+/// Identifies how a function has arrived at a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Computation {
+    /// the number of the variable that has the value
+    pub variable: usize,
+    /// the number of the row, unless all rows compute the value from the same operands
+    pub row: Option<usize>,
+}
+
+/// Returns the entity that a tempid stands for, if that is known yet.
+pub type TempidLookup<'a> = &'a dyn Fn(&Edn) -> Option<EntityId>;
+
 /// The arguments and context of a function call.
 pub struct Call<'a> {
     /// the only data that it can read
@@ -91,6 +125,8 @@ pub struct Call<'a> {
     pub fuel: &'a Fuel,
     /// the number of tempids that functions have created in this transaction
     pub tempids: &'a Cell<u64>,
+    /// must be asked about each tempid among the arguments that is read as an entity
+    pub entity_of_tempid: TempidLookup<'a>,
 }
 
 impl Call<'_> {
@@ -138,6 +174,11 @@ impl Fuel {
         }
     }
 
+    /// A new budget of `factor` times the limit of this one, whose error names that limit.
+    pub(super) fn times(&self, factor: u64) -> Fuel {
+        Fuel { left: Cell::new(self.limit.saturating_mul(factor)), ..Fuel::new(self.limit) }
+    }
+
     /// Adds `units` to the budget.
     pub(super) fn refill(&self, units: u64) {
         self.left.set(self.left.get().saturating_add(units));
@@ -176,7 +217,7 @@ impl Functions for NoFunctions {
         Self::refuse(&":db/fn")
     }
 
-    fn call(&self, function: &Function, _call: &Call<'_>) -> Result<Edn> {
+    fn call(&self, function: &Function, _call: &Call<'_>) -> Result<Expansion> {
         Self::refuse(&function.name)
     }
 
@@ -223,11 +264,35 @@ impl<'a> Caller<'a> {
         self.guard.map_or(db, |guard| guard.readable)
     }
 
-    pub(super) fn call(&self, db: &Db, function: &Function, args: &[Edn]) -> Result<Edn> {
+    pub(super) fn call(
+        &self,
+        db: &Db,
+        function: &Function,
+        args: &[Edn],
+        entity_of_tempid: TempidLookup<'_>,
+    ) -> Result<Expansion> {
         self.fuel.burn(1)?;
-        let acting = self.actor.map(|actor| db.acting(actor));
-        let call = Call { db: acting.as_ref().unwrap_or(db), args, fuel: &self.fuel, tempids: &self.tempids };
-        self.functions.call(function, &call)
+        self.call_acting(
+            function,
+            Call { db, args, fuel: &self.fuel, tempids: &self.tempids, entity_of_tempid },
+        )
+    }
+
+    /// As [`Caller::call`], for a result that does not become part of the transaction.
+    pub(super) fn repeat(
+        &self,
+        db: &Db,
+        function: &Function,
+        args: &[Edn],
+        entity_of_tempid: TempidLookup<'_>,
+        fuel: &Fuel,
+    ) -> Result<Expansion> {
+        self.call_acting(function, Call { db, args, fuel, tempids: &Cell::new(0), entity_of_tempid })
+    }
+
+    fn call_acting(&self, function: &Function, call: Call<'_>) -> Result<Expansion> {
+        let acting = self.actor.map(|actor| call.db.acting(actor));
+        self.functions.call(function, &Call { db: acting.as_ref().unwrap_or(call.db), ..call })
     }
 
     /// Calls the constraint `name` with `args` on `db`; `function` is its definition if it is stored. A constraint
@@ -241,7 +306,8 @@ impl<'a> Caller<'a> {
     ) -> Result<Edn> {
         self.fuel.burn(1)?;
         let acting = function.and(self.actor).map(|actor| db.acting(actor));
-        let call = Call { db: acting.as_ref().unwrap_or(db), args, fuel: &self.fuel, tempids: &self.tempids };
+        let db = acting.as_ref().unwrap_or(db);
+        let call = Call { db, args, fuel: &self.fuel, tempids: &self.tempids, entity_of_tempid: &|_| None };
         match self.functions.ask(name, function, &call) {
             answer if self.guard.is_none_or(|guard| guard.explain) => answer,
             Err(error) if ends_the_stage(&error) => Err(error),

@@ -10,7 +10,7 @@ use crate::datoms::value::Value;
 use crate::tx::directives::Directives;
 use crate::tx::limits::Allowance;
 use crate::tx::paths::{Paths, Place};
-use crate::tx::temp::{Temp, Temps};
+use crate::tx::temp::{Temp, TempidEntities, Temps};
 
 /// The entity of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +96,7 @@ pub(super) struct Resolved {
     /// the instant given in the transaction, or else the clock's
     pub(super) instant: i64,
     pub(super) tempids: Vec<(Arc<str>, EntityId)>,
+    pub(super) entities: TempidEntities,
     pub(super) next_counter: u64,
     pub(super) new_keys: NewKeys,
     pub(super) paths: Paths,

@@ -4,7 +4,7 @@
 //! Paths share their prefixes. An operation at the top level of a form needs no path, because it already records its
 //! attribute.
 
-use annals_edn::{Dialect, Error, Keyword};
+use annals_edn::{Code, Dialect, Error, Keyword};
 
 use crate::database::{Actor, Db};
 use crate::datoms::id::AttrId;
@@ -13,6 +13,18 @@ use crate::tx::refusal::attribute_name;
 /// A position in the tx-data: a form, or a part of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Place(u32);
+
+/// Sorts positions as they are written, with the result of each call in its place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Order {
+    form: u32,
+    /// the positions within a form are numbered as they are expanded
+    place: Place,
+}
+
+impl Order {
+    pub(super) const LAST: Order = Order { form: u32::MAX, place: Place(u32::MAX) };
+}
 
 /// One step of a path.
 #[derive(Clone, Debug)]
@@ -71,6 +83,26 @@ impl Paths {
             }
             _ => Dialect::Native,
         }
+    }
+
+    /// Where `place` is among all positions.
+    pub(super) fn order(&self, place: Place) -> Order {
+        Order { form: self.form_of(place), place }
+    }
+
+    /// The calls whose results contain `place`, innermost first, each with the index of the form in its result.
+    pub(super) fn calls(&self, place: Place) -> impl Iterator<Item = (Place, u32)> {
+        let steps = std::iter::successors(self.outer(place), |(outer, _)| self.outer(*outer));
+        steps.filter_map(|(outer, step)| match (self.outer(outer), step) {
+            (Some((_, Step::Call(_))), Step::Index(form)) => Some((outer, *form)),
+            _ => None,
+        })
+    }
+
+    /// The path of `place`, and of the attribute `a` within it, as errors report it.
+    pub(super) fn show(&self, db: &Db, place: Place, a: Option<AttrId>) -> String {
+        let located = self.placed(db, Error::new(Code::Internal, ""), place, a);
+        located.detail("path").expect("a new error gets a location").to_owned()
     }
 
     fn outer(&self, place: Place) -> Option<(Place, &Step)> {

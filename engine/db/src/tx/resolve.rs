@@ -23,7 +23,7 @@ use crate::tx::op::{
 };
 use crate::tx::paths::Paths;
 use crate::tx::refusal::{Refusals, attribute_name, cycle, lookup_ref_in_list};
-use crate::tx::temp::{Affinity, Temp, Temps};
+use crate::tx::temp::{Affinity, Temp, TempidEntities, Temps};
 
 /// Resolves every tempid of `expanded`.
 ///
@@ -49,13 +49,14 @@ pub(super) fn resolve(db: &Db, mut expanded: Expanded, context: &Context<'_>) ->
     let own = EntityId::of_tx(T(db.basis().0 + 1));
     let tempids = named(&expanded.temps, &ids, own);
     let known = KnownTempids { ids: &ids };
-    let Expanded { ops, ensures, replaced, paths, .. } = expanded;
+    let Expanded { ops, temps, ensures, replaced, paths, .. } = expanded;
     let mut instants = StatedInstants::new(db, context, &paths);
     let mut facts = facts(db, ops, &known, &mut instants)?;
     keep_reasserted(&mut facts, &replaced);
     let ensures = ensures.into_iter().map(|ensure| known.ensure(ensure)).collect();
     let instant = instants.finish()?;
-    Ok(Resolved { facts, ensures, instant, tempids, next_counter, new_keys, paths })
+    let entities = TempidEntities { temps, ids };
+    Ok(Resolved { facts, ensures, instant, tempids, entities, next_counter, new_keys, paths })
 }
 
 /// A patch retracts all values of a set. This drops the retractions of those that stay.

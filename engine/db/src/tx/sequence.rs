@@ -9,7 +9,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Edn, Error, Symbol};
 
 use super::expand::{DATOM_BYTES, value_bytes};
-use super::{Call, Context, Fuel, Function, Functions, excise, principal, settle};
+use super::{Call, Context, Expansion, Fuel, Function, Functions, excise, principal, settle};
 use crate::Result;
 use crate::database::{Db, changes_everything};
 use crate::datoms::compact_sort::CompactSort;
@@ -237,7 +237,7 @@ impl Functions for SharedFuel<'_> {
         self.functions.check(db, body)
     }
 
-    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn> {
+    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion> {
         self.charging(call, |call| self.functions.call(function, call))
     }
 

@@ -20,6 +20,7 @@ use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
 use crate::datoms::value::Value;
 use crate::schema::{Attribute, Cardinality};
 use crate::tx::ahead::{check_each, each};
+use crate::tx::calls::explain_conflicting_datoms;
 use crate::tx::op::ResolvedFact;
 use crate::tx::paths::Paths;
 use crate::tx::places::FactPlaces;
@@ -243,7 +244,11 @@ impl Settler<'_> {
             format!("[{} {attribute} {} {}]", fact.e, show_value(&fact.v), fact.added)
         };
         let message = format!("the transaction contains conflicting datoms: {} and {}", show(one), show(two));
-        let error = Error::new(Code::DatomsConflict, message)
+        let error = match explain_conflicting_datoms(self.db, self.paths, [one.place, two.place], one.a) {
+            Some((places, hint)) => Error::new(Code::DatomsConflict, message + &places).hint(hint),
+            None => Error::new(Code::DatomsConflict, message),
+        };
+        let error = error
             .with("d1", show(one))
             .with("d2", show(two))
             .with("entity", one.e)

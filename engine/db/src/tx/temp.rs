@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_edn::{Edn, Node};
 use rustc_hash::FxHashMap;
 
 use crate::datoms::id::{EntityId, Partition};
@@ -54,6 +55,26 @@ pub(super) struct Temps {
     numbers: FxHashMap<i64, Temp>,
     /// spellings of the transaction's own tempid that were used
     own: Vec<Arc<str>>,
+}
+
+/// The tempids of a transaction after they are resolved.
+#[derive(Debug)]
+pub(super) struct TempidEntities {
+    pub(super) temps: Temps,
+    /// by the number of the tempid
+    pub(super) ids: Vec<Option<EntityId>>,
+}
+
+impl TempidEntities {
+    /// The entity of a string or a negative number, if a form uses it as a tempid.
+    pub(super) fn get(&self, tempid: &Edn) -> Option<EntityId> {
+        let temp = match &tempid.node {
+            Node::Str(name) => self.temps.names.get(name),
+            Node::Long(number) => self.temps.numbers.get(number),
+            _ => None,
+        };
+        self.ids[temp?.0 as usize]
+    }
 }
 
 impl Temps {

@@ -7,7 +7,7 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use annals_db::{Call, Db, Fuel, Function, Functions};
+use annals_db::{Call, Computation, Db, Expansion, Fuel, Function, Functions, Update};
 use annals_edn::{Code, Edn, Error, Keyword, Symbol, read_one};
 
 use crate::database_hooks::stored_query::StoredQuery;
@@ -18,6 +18,7 @@ use crate::prepared::size::compiled_bytes;
 use crate::syntax::stored::body::check_arity;
 use crate::syntax::stored::body::{Body, DefaultAnswer, FunctionKind, Refusal, TransactionTemplate};
 use crate::syntax::stored::template::Bindings;
+use crate::syntax::stored::updates::TemplateUpdate;
 use crate::values::datum::Datum;
 
 /// The capacity of the cache of compiled bodies.
@@ -54,7 +55,7 @@ impl Functions for Datalog {
         Body::parse(body)?.verify(db)
     }
 
-    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn, Error> {
+    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {
         Supervision::current().check()?;
         let compiled = self.compiled(function)?;
         let body = &compiled.body;
@@ -68,7 +69,7 @@ impl Functions for Datalog {
                 return Err(refused(&function.name, &requirement.refusal).with("requirement", at));
             }
         }
-        Ok(Edn::vector(expand(function, &compiled, transaction, call)?))
+        expand(function, &compiled, transaction, call)
     }
 
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn, Error> {
@@ -123,7 +124,7 @@ fn expand(
     compiled: &CompiledFunction,
     transaction: &TransactionTemplate,
     call: &Call<'_>,
-) -> Result<Vec<Edn>, Error> {
+) -> Result<Expansion, Error> {
     let body = &compiled.body;
     let mut forms = Vec::new();
     let mut bindings = Bindings::default();
@@ -134,11 +135,14 @@ fn expand(
     }
     let Some(ask) = &body.ask else {
         stand(transaction, &transaction.forms, &mut bindings, call, &mut forms)?;
-        return Ok(forms);
+        return Ok(Expansion { tx_data: Edn::vector(forms), updates: Vec::new() });
     };
     let rows = compiled.query.rows(ask, call)?;
-    for row in rows.iter() {
-        for (name, value) in transaction.row.iter().zip(row) {
+    // The columns after those of the template only tell the computations of its updates apart.
+    let width = transaction.row.len();
+    let instances = Vec::from_iter(rows.chunk_by(|x, y| x.len() > width && x[..width] == y[..width]));
+    for instance in &instances {
+        for (name, value) in transaction.row.iter().zip(&instance[0]) {
             bindings.set(name, value.clone());
         }
         stand(transaction, &transaction.forms, &mut bindings, call, &mut forms)?;
@@ -150,7 +154,37 @@ fn expand(
         (Some(DefaultAnswer::Refuse(refusal)), true) => return Err(refused(&function.name, refusal)),
         _ => {}
     }
-    Ok(forms)
+    Ok(Expansion { tx_data: Edn::vector(forms), updates: updates(transaction, &rows, &instances) })
+}
+
+/// The updates of each instance of the template, which is given as the rows that agree on the template's variables.
+fn updates(transaction: &TransactionTemplate, rows: &[Vec<Edn>], instances: &[&[Vec<Edn>]]) -> Vec<Update> {
+    let templates = &transaction.updates;
+    let can_merge = |(at, x): (usize, &TemplateUpdate)| {
+        let is_same_attribute =
+            |y: &TemplateUpdate| x.attribute.as_ref().zip(y.attribute.as_ref()).is_none_or(|(x, y)| x == y);
+        templates[..at].iter().any(|y| x.value != y.value && is_same_attribute(y))
+    };
+    if rows.len() < 2 && !templates.iter().enumerate().any(can_merge) {
+        return Vec::new();
+    }
+    let agree_on = |rows: &[Vec<Edn>], columns: &[usize]| {
+        rows.windows(2).all(|pair| columns.iter().all(|at| pair[0][*at] == pair[1][*at]))
+    };
+    let is_shared = |update: &TemplateUpdate| {
+        agree_on(rows, &[update.value]) && agree_on(rows, &update.holders) && agree_on(rows, &update.sources)
+    };
+    let shared = Vec::from_iter(templates.iter().map(is_shared));
+    let mut updates = Vec::with_capacity(instances.len() * templates.len());
+    for (number, instance) in instances.iter().enumerate() {
+        updates.extend(templates.iter().zip(&shared).map(|(update, is_shared)| Update {
+            form: (number * transaction.forms.len() + update.form) as u32,
+            attribute: update.attribute.clone(),
+            computation: Computation { variable: update.value, row: (!is_shared).then_some(number) },
+            is_repeated: !agree_on(instance, &update.sources),
+        }));
+    }
+    updates
 }
 
 /// Instantiates the template once, with fresh tempids.

@@ -74,8 +74,8 @@ impl StoredQuery {
         for ((_, name), arg) in ask.params.iter().zip(&mut args[first..]) {
             let Argument::Form(form) = arg else { continue };
             if name.as_ref().is_some_and(|name| note.entities.contains(name)) && is_tempid(form) {
-                // A tempid refers to no existing entity, so substitute an id that none has.
-                *form = Edn::long(-1);
+                // Until it is resolved, a tempid refers to no existing entity, so substitute an id that none has.
+                *form = Edn::long((call.entity_of_tempid)(form).map_or(-1, |e| e.0.cast_signed()));
             }
         }
         let left = call.fuel.left();

@@ -1,7 +1,7 @@
 //! Stored functions in transactions: determinism, fuel and termination.
 
 use annals_db::{Call, Code, Context, Db, Fuel, Function, Functions, Incarnation, Keyword, Limits, Options};
-use annals_edn::{Edn, Error, read_one};
+use annals_edn::{Edn, Error, Subcode, read_one};
 use annals_query::Datalog;
 use proptest::prelude::*;
 
@@ -93,7 +93,11 @@ proptest! {
         let shift = turn % forms.len();
         forms.rotate_left(shift);
         let turned = decide(&db, &text(&forms), 1_000_000, &functions);
-        prop_assert_eq!(shape(&first, &db), shape(&turned, &db));
+        // The order decides only whether a call depends on an earlier form.
+        let is_conflict = |error: &Error| error.subcode() == Some(Subcode::CallConflict);
+        if ![&first, &turned].iter().any(|outcome| outcome.as_ref().is_err_and(is_conflict)) {
+            prop_assert_eq!(shape(&first, &db), shape(&turned, &db));
+        }
         if first.is_ok() {
             let (mut low, mut high) = (0, 1_000_000);
             while low < high {
@@ -110,7 +114,7 @@ proptest! {
                 }
             }
             // No form needs more than the sum of all, whatever stands first.
-            prop_assert!(decide(&db, &text(&forms), low, &functions).is_ok());
+            prop_assert_eq!(decide(&db, &text(&forms), low, &functions).is_ok(), turned.is_ok());
         }
     }
 }
@@ -138,7 +142,7 @@ fn work_without_end_ends() {
     for body in bodies {
         let function = Function { name: Keyword::new("f/bomb"), body: body.as_str().into() };
         let (fuel, tempids) = (Fuel::new(300_000), std::cell::Cell::new(0));
-        let call = Call { db: &db, args: &[], fuel: &fuel, tempids: &tempids };
+        let call = Call { db: &db, args: &[], fuel: &fuel, tempids: &tempids, entity_of_tempid: &|_| None };
         let answer = functions.call(&function, &call);
         assert!(answer.is_err(), "{body}: {answer:?}");
     }

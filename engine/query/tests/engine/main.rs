@@ -2,6 +2,7 @@
 
 mod beyond;
 mod business;
+mod calls;
 mod cancel;
 mod composites;
 mod depths;

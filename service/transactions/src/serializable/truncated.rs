@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use annals_db::identify::{entid, ident_text};
 use annals_db::tx::{Call, Function};
-use annals_db::{AttrId, Db, EntityId, Functions, TxBody};
+use annals_db::{AttrId, Db, EntityId, Expansion, Functions, TxBody};
 use annals_edn::{Edn, Error, Keyword, Node, Subcode, Symbol};
 use annals_query::internal::{ATTRIBUTE_ID, with_truncated_pulls};
 use annals_query::pull::pattern::DEFAULT_LIMIT;
@@ -165,11 +165,11 @@ impl Functions for PatchRecorder<'_> {
         self.functions.check(db, body)
     }
 
-    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn, Error> {
+    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {
         let (result, warnings) = with_truncated_pulls(|| self.functions.call(function, call));
         let truncated = warnings.iter().filter_map(|warning| warning.detail(ATTRIBUTE_ID)?.parse().ok());
         truncated.for_each(|id| self.lock().truncated.add(AttrId(id)));
-        result.inspect(|tx_data| self.record(call.db, tx_data))
+        result.inspect(|expansion| self.record(call.db, &expansion.tx_data))
     }
 
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn, Error> {

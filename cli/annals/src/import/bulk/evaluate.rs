@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_client::TxId;
 use annals_db::reads::Recorder;
-use annals_db::{Call, Context, Db, Function, Functions, Symbol, TxBody, transact_as};
+use annals_db::{Call, Context, Db, Expansion, Function, Functions, Symbol, TxBody, transact_as};
 use annals_edn::{Edn, Error, read_one};
 use annals_query::Datalog;
 use annals_transactions::{Request, tx_id_of};
@@ -52,11 +52,11 @@ impl Evaluator {
     }
 
     /// Runs a stored function, and notes whether it reads anything.
-    fn watching(
+    fn watching<R>(
         &self,
         call: &Call<'_>,
-        run: impl FnOnce(&Call<'_>) -> Result<Edn, Error>,
-    ) -> Result<Edn, Error> {
+        run: impl FnOnce(&Call<'_>) -> Result<R, Error>,
+    ) -> Result<R, Error> {
         let recorder = Arc::new(Recorder::new(usize::MAX));
         let result = run(&Call { db: &call.db.recorded(recorder.clone()), ..*call });
         self.has_read.fetch_or(!recorder.finish().0.is_empty(), Ordering::Relaxed);
@@ -69,7 +69,7 @@ impl Functions for Evaluator {
         self.functions.check(db, body)
     }
 
-    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn, Error> {
+    fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {
         self.watching(call, |call| self.functions.call(function, call))
     }
 

@@ -6,6 +6,7 @@ use super::function::no_function;
 use super::{Expander, forms_of};
 use crate::Result;
 use crate::datoms::value::Value;
+use crate::tx::calls::PendingCall;
 use crate::tx::functions::Function;
 use crate::tx::op::Object;
 use crate::tx::paths::Step;
@@ -22,7 +23,9 @@ impl Expander<'_> {
         let function = Function::find(self.whole, ident)?.ok_or_else(|| no_function(operation))?;
         self.deeper()?;
         let outer = self.enter(Step::Call(ident.clone()));
-        let answer = self.caller.call(self.db, &function, args).map_err(|error| error.at(operation.span))?;
+        let follows_writes = !self.out.ops.is_empty() || !self.reverts.is_empty();
+        let call = PendingCall { place: self.here.place, function, args, follows_writes };
+        let answer = self.calls.run(self.db, self.caller, call).map_err(|error| error.at(operation.span))?;
         let was_in_function = std::mem::replace(&mut self.in_function, true);
         self.each(
             (0u32..).zip(forms_of(&answer)?),

@@ -65,6 +65,7 @@ impl Expander<'_> {
         let e = self.existing_subject(e)?;
         self.caller.guard.map_or(Ok(()), |guard| guard.check_known(e))?;
         if !is_composite(attribute) {
+            self.note_read(e, attribute.id);
             for (value, _) in self.db.values(e, attribute.id)? {
                 self.push(Subject::Id(e), attribute, Object::Value(value), false)?;
             }
@@ -126,6 +127,7 @@ impl Expander<'_> {
             };
             guard.check_swap(self.whole, (subject, attribute.id, compared), expected.is_none())?;
         }
+        self.note_read(subject, attribute.id);
         self.compare(subject, attribute, expected.as_ref())
             .map_err(|error| error.with("expected", show(old)))?;
         self.note_named(subject, e);

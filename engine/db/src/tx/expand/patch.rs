@@ -68,6 +68,7 @@ impl Expander<'_> {
             if attribute.component {
                 self.deletions.note_patch(self.here.place);
             }
+            self.note_read(e, attribute.id);
             for (old, _) in self.db.values(e, attribute.id)? {
                 self.push(Subject::Id(e), attribute, Object::Value(old), false)?;
             }

@@ -104,8 +104,10 @@ fn sought(
     let keys = frame.col(key);
     let sought = SoughtKeys { index, ty, keys, rows: frame.rows, out };
     let found = match db.is_restricted() {
-        true => db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(dense, Some(restriction))),
-        false => db.dense_by_key(index, a.id, |dense| sought.seek(dense, None)),
+        true => {
+            db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(db, a, dense, Some(restriction)))
+        }
+        false => db.dense_by_key(index, a.id, |dense| sought.seek(db, a, dense, None)),
     };
     found.unwrap_or_else(|| sought.probe(db, a))
 }
@@ -155,7 +157,13 @@ impl SoughtKeys<'_> {
     }
 
     /// Finds the matches in `dense` whose entities `restriction` keeps. `None` leaves the lookup to the general path.
-    fn seek(&self, dense: &Dense<'_>, restriction: Option<&dyn Restriction>) -> Option<FewKeysLookup> {
+    fn seek(
+        &self,
+        db: &Db,
+        attribute: &Attribute,
+        dense: &Dense<'_>,
+        restriction: Option<&dyn Restriction>,
+    ) -> Option<FewKeysLookup> {
         let SoughtKeys { index, ty, keys, rows, out } = *self;
         let mut found = FewKeysLookup { rows: SmallVec::new(), read: 0, out: None };
         let mut col = match index {
@@ -165,8 +173,14 @@ impl SoughtKeys<'_> {
         for row in 0..rows {
             let Some(key) = keys.get_ref(row) else { continue };
             let hits = match index {
-                Index::Avet => value_of(key, ty).map(|value| dense.of_value(&value)),
-                _ => key.as_integer().and_then(|e| u64::try_from(e).ok()).map(|e| dense.of_entity(e)),
+                Index::Avet => value_of(key, ty).map(|value| {
+                    db.record_value(attribute.id, &value);
+                    dense.of_value(&value)
+                }),
+                _ => key.as_integer().and_then(|e| u64::try_from(e).ok()).map(|e| {
+                    db.record_entity(EntityId(e), attribute.id);
+                    dense.of_entity(e)
+                }),
             };
             let hits = hits.unwrap_or_default();
             if let Some(restriction) = restriction.filter(|_| !hits.is_empty()) {

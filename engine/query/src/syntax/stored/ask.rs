@@ -21,6 +21,16 @@ pub(crate) struct BodyQuery {
     rules: Option<Edn>,
     /// the indexes of the parameters that it uses, with the names of the scalar ones
     pub(crate) params: Vec<(usize, Option<Symbol>)>,
+    /// the indexes of the parameters whose elements it takes with their positions
+    numbered: Vec<(usize, ElementShape)>,
+}
+
+/// What a list parameter binds of each element.
+#[derive(Clone, Copy)]
+enum ElementShape {
+    Whole,
+    /// this number of its parts
+    Tuple(usize),
 }
 
 impl BodyQuery {
@@ -69,13 +79,24 @@ impl BodyQuery {
         if rules.is_some() {
             inputs.push(Edn::symbol("%"));
         }
-        inputs.extend(taken.iter().map(|param| param.form.clone()));
+        let mut numbered = Vec::new();
+        for param in &taken {
+            inputs.push(match &param.position {
+                Some(position) if used.contains(position) => {
+                    let (binding, shape) = with_position(&param.form, position);
+                    numbered.push((param.number, shape));
+                    binding
+                }
+                _ => param.form.clone(),
+            });
+        }
         entries.push((Edn::keyword("in"), Edn::vector(inputs)));
         entries.extend(clauses.map(|clauses| (Edn::keyword("where"), clauses.clone())));
         BodyQuery {
             query: Edn::map(entries),
             rules: rules.cloned(),
             params: taken.iter().map(|param| (param.number, param.scalar.clone())).collect(),
+            numbered,
         }
     }
 
@@ -108,6 +129,42 @@ impl BodyQuery {
 
     /// The query's arguments after the database: the rules, then the call arguments that it uses.
     pub(crate) fn arguments<'a>(&'a self, args: &'a [Edn]) -> impl Iterator<Item = Edn> + 'a {
-        self.rules.iter().cloned().chain(self.params.iter().map(|(at, _)| args[*at].clone()))
+        let argument = |at: usize| match self.numbered.iter().find(|(number, _)| *number == at) {
+            Some((_, shape)) => with_positions(&args[at], *shape),
+            None => args[at].clone(),
+        };
+        self.rules.iter().cloned().chain(self.params.iter().map(move |(at, _)| argument(*at)))
+    }
+}
+
+/// Converts `[?x ...]` or `[[?x ?y]]` to a relation whose last column is `position`.
+fn with_position(binding: &Edn, position: &Symbol) -> (Edn, ElementShape) {
+    let element = &binding.as_seq().expect("only a list binding has a position")[0];
+    let (mut columns, shape) = match element.as_seq() {
+        Some(columns) => (columns.to_vec(), ElementShape::Tuple(columns.len())),
+        None => (vec![element.clone()], ElementShape::Whole),
+    };
+    columns.push(Edn::new(Node::Symbol(position.clone())));
+    (Edn::vector(vec![Edn::vector(columns)]), shape)
+}
+
+/// The argument for [`with_position`]. What does not fit the binding stays as it is, for the query to reject.
+fn with_positions(list: &Edn, shape: ElementShape) -> Edn {
+    let numbered = |(element, position): (&Edn, i64)| match (shape, element.as_seq()) {
+        (ElementShape::Whole, _) => Edn::vector(vec![element.clone(), Edn::long(position)]),
+        (ElementShape::Tuple(width), Some(parts)) if parts.len() >= width => {
+            Edn::vector([&parts[..width], &[Edn::long(position)], &parts[width..]].concat())
+        }
+        _ => element.clone(),
+    };
+    match &list.node {
+        Node::Vector(elements) | Node::List(elements) | Node::Set(elements) => {
+            Edn::vector(elements.iter().zip(0..).map(numbered).collect())
+        }
+        Node::Map(entries) => {
+            let pairs = entries.iter().map(|(key, value)| Edn::vector(vec![key.clone(), value.clone()]));
+            with_positions(&Edn::vector(pairs.collect()), shape)
+        }
+        _ => list.clone(),
     }
 }

@@ -9,6 +9,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 use super::ask::BodyQuery;
 use super::predicate::without_states;
 use super::template::variables;
+use super::updates::{DataFlow, TemplateUpdate, is_list_binding};
 use crate::syntax::parse::{is_blank, variable};
 
 const KEYS: [&str; 11] =
@@ -39,6 +40,8 @@ pub(crate) struct TransactionTemplate {
     pub(crate) forms: Vec<Edn>,
     /// the template variables that the query binds, in column order
     pub(crate) row: Vec<Symbol>,
+    /// by ascending form; the query may have further columns for them
+    pub(crate) updates: Vec<TemplateUpdate>,
     pub(crate) new: Vec<Symbol>,
     pub(crate) otherwise: Option<DefaultAnswer>,
 }
@@ -67,6 +70,8 @@ pub(crate) struct FunctionParam {
     pub(crate) vars: Vec<Symbol>,
     /// the variable, if the parameter is a single variable
     pub(crate) scalar: Option<Symbol>,
+    /// if it binds the elements of a list, a variable that a query can use for the position of each
+    pub(crate) position: Option<Symbol>,
 }
 
 impl Body {
@@ -87,13 +92,16 @@ impl Body {
         let rules = parts.vector("rules")?.map(|rules| Edn::vector(rules.to_vec()));
         let clauses = parts.vector("where")?.map(|clauses| Edn::vector(clauses.to_vec()));
         let (rules, clauses) = (rules.as_ref(), clauses.as_ref());
-        let kind = kind(&parts, &params, clauses.is_some())?;
+        let mut kind = kind(&parts, &params, clauses.is_some())?;
         let plain = clauses.filter(|_| matches!(kind, FunctionKind::Predicate)).map(without_states);
         let names_states = plain.is_some() && plain.as_ref() != clauses;
-        let ask = match &kind {
+        let ask = match &mut kind {
             FunctionKind::Transaction(made) => {
-                let asks = clauses.is_some() || !made.row.is_empty();
-                asks.then(|| BodyQuery::rows_of(&made.row, &params, rules, clauses))
+                let flow = DataFlow::new(&params, clauses.and_then(Edn::as_seq).unwrap_or_default(), rules);
+                let mut columns = made.row.clone();
+                made.updates = flow.updates(&made.forms, &mut columns);
+                let asks = clauses.is_some() || !columns.is_empty();
+                asks.then(|| BodyQuery::rows_of(&columns, &params, rules, clauses))
             }
             FunctionKind::Query => {
                 let entry = |key: &str| Some((Edn::keyword(key), parts.get(key)?.clone()));
@@ -191,7 +199,8 @@ fn params(parts: &BodyEntries<'_>) -> Result<Vec<FunctionParam>, Error> {
             return Err(invalid(":params", &format!("duplicate parameter {twice}")));
         }
         let scalar = variable(form).cloned();
-        params.push(FunctionParam { number, form: form.clone(), vars, scalar });
+        let position = is_list_binding(form).then(|| Symbol::new(format!("?annals/position-{number}")));
+        params.push(FunctionParam { number, form: form.clone(), vars, scalar, position });
     }
     Ok(params)
 }
@@ -231,7 +240,8 @@ fn kind(parts: &BodyEntries<'_>, params: &[FunctionParam], asks: bool) -> Result
             ));
         }
     }
-    Ok(FunctionKind::Transaction(TransactionTemplate { forms: forms.to_vec(), row, new, otherwise }))
+    let template = TransactionTemplate { forms: forms.to_vec(), row, updates: Vec::new(), new, otherwise };
+    Ok(FunctionKind::Transaction(template))
 }
 
 fn new_variables(parts: &BodyEntries<'_>, params: &[FunctionParam]) -> Result<Vec<Symbol>, Error> {

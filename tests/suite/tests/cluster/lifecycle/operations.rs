@@ -21,6 +21,7 @@ const OPERATIONS: &[(u32, Operation)] = &[
     (8, writes::move_to_other_tenant),
     (6, writes::write_as_tenant),
     (4, writes::call_function),
+    (8, writes::pass_tags),
     (4, writes::ensure_spec),
     (10, writes::revert),
     (4, writes::excise_row),

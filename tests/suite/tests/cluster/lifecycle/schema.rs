@@ -11,6 +11,7 @@ pub const KEY: Attr = 0;
 pub const TENANT: Attr = 1;
 pub const TITLE: Attr = 2;
 const SECRET: Attr = 3;
+pub const TAGS: Attr = 5;
 
 /// The namespace of all attributes of the application.
 pub const NAMESPACE: &str = ":app/";
@@ -168,9 +169,9 @@ impl Schema {
 
     /// The transaction forms that define the functions and the spec with the current names.
     pub fn define(&mut self) -> String {
-        let names = [KEY, TENANT, TITLE, self.hidden].map(|a| self.name(a).to_owned());
+        let names = [KEY, TENANT, TITLE, TAGS, self.hidden].map(|a| self.name(a).to_owned());
         self.mentioned = names.iter().cloned().collect();
-        let [key, tenant, title, hidden] = names;
+        let [key, tenant, title, tags, hidden] = names;
         format!(
             "{{:db/ident :rules/owns? :db/fn {{:params [?e ?tenant] :where [[?e {tenant} ?tenant]]}}}} \
              {{:db/ident :rules/not-hidden? :db/fn {{:params [?e ?a ?tenant] \
@@ -178,6 +179,10 @@ impl Schema {
              {{:db/ident :rules/listed? :db/fn {{:params [?e ?a ?tenant] :where [[?e {tenant} ?tenant] \
                (or [?a :db/ident {key}] [?a :db/ident {tenant}] [?a :db/ident {title}])]}}}} \
              {{:db/ident :rules/retitle :db/fn {{:params [?e ?title] :tx [[:db/add ?e {title} ?title]]}}}} \
+             {{:db/ident :rules/pass-tag :db/fn {{:params [?from ?to] \
+               :where [[(q [:find (min ?tag) . :in $ ?from ?to \
+                            :where [?from {tags} ?tag] (not [?to {tags} ?tag])] $ ?from ?to) ?least]] \
+               :tx [[:db/retract ?from {tags} ?least] [:db/add ?to {tags} ?least]]}}}} \
              {{:db/ident :rules/titled :db.entity/attrs [{title}]}}"
         )
     }

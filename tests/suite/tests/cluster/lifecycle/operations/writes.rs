@@ -4,8 +4,8 @@ use annals_client::{Client, Code, Kind as ErrorKind};
 use annals_suite::harness::errors;
 
 use crate::lifecycle::life::Life;
-use crate::lifecycle::model::{Datom, Fact, NEW};
-use crate::lifecycle::schema::{Attr, KEY, Kind, Schema, TENANT, TITLE};
+use crate::lifecycle::model::{Datom, Fact, Facts, NEW};
+use crate::lifecycle::schema::{Attr, KEY, Kind, Schema, TAGS, TENANT, TITLE};
 use crate::lifecycle::site::TENANTS;
 
 pub fn create(life: &mut Life<'_>) -> Option<()> {
@@ -90,6 +90,36 @@ pub fn call_function(life: &mut Life<'_>) -> Option<()> {
     let e = random_row(life)?;
     let title = random_fact(life, e, TITLE)?;
     write(life, &life.site.admin.clone(), &format!("[:rules/retitle {e} {}]", title.v), &[], vec![title])
+}
+
+/// Calls that each move a tag to another row must conserve the number of tags, or be rejected together.
+pub fn pass_tags(life: &mut Life<'_>) -> Option<()> {
+    let (before, admin) = (life.model.facts(), life.site.admin.clone());
+    let least_tag = |facts: &Facts, from: u64, to: u64| {
+        let is_movable = |fact: &&Fact| {
+            (fact.e, fact.a) == (from, TAGS) && !facts.contains(&Fact { e: to, ..(*fact).clone() })
+        };
+        facts.iter().find(is_movable).cloned()
+    };
+    let tagged = Vec::from_iter(before.iter().filter(|fact| fact.a == TAGS).map(|fact| fact.e));
+    let (mut after, mut forms, mut are_independent) = (before.clone(), String::new(), true);
+    for _ in 0..life.random.usize(2..=3) {
+        let (from, to) = (*life.random.choice(&tagged)?, random_row(life)?);
+        forms += &format!("[:rules/pass-tag {from} {to}]");
+        let tag = least_tag(&after, from, to);
+        are_independent &= tag == least_tag(&before, from, to);
+        if let Some(tag) = tag {
+            after.remove(&tag);
+            after.insert(Fact { e: to, ..tag });
+        }
+    }
+    if !are_independent {
+        assert_eq!(life.reject(&admin, &forms), Code::DatomsConflict);
+        return Some(());
+    }
+    assert_eq!(after.len(), before.len(), "the model conserves the tags");
+    let retracted = Vec::from_iter(before.difference(&after).cloned());
+    write(life, &admin, &forms, &retracted, after.difference(&before).cloned().collect())
 }
 
 /// The spec requires a title.

@@ -1,0 +1,304 @@
+//! Finds the values that a template computes from an old value of the same attribute, such as a balance or a counter.
+//!
+//! If two rows compute one of them for the same entity, their equal writes would merge. This module only describes what
+//! tells such rows apart. The transaction decides whether they collide.
+
+use annals_edn::{Edn, Keyword, Node, Symbol};
+
+use super::body::FunctionParam;
+use super::link::calls_unknown;
+use super::template::variables;
+use crate::syntax::parse::variable;
+
+/// A computed value in one form of a template. Variables are columns of the rows of the function's query.
+pub(crate) struct TemplateUpdate {
+    /// the index of the form
+    pub(crate) form: usize,
+    /// `None` if it is known only at run time
+    pub(crate) attribute: Option<Keyword>,
+    pub(crate) value: usize,
+    /// the entities that have the old value
+    pub(crate) holders: Vec<usize>,
+    /// where the other operands come from: their entities, and their positions in the lists among the arguments
+    pub(crate) sources: Vec<usize>,
+}
+
+/// The clauses of a `:where`, by what they bind.
+pub(super) struct DataFlow<'a> {
+    params: &'a [FunctionParam],
+    lookups: Vec<Lookup<'a>>,
+    derivations: Vec<Derivation>,
+}
+
+/// A pattern or a `get-else` that binds a value.
+struct Lookup<'a> {
+    entity: Option<&'a Symbol>,
+    attribute: Option<&'a Keyword>,
+    value: &'a Symbol,
+}
+
+/// Any other clause that binds variables.
+struct Derivation {
+    inputs: Vec<Symbol>,
+    outputs: Vec<Symbol>,
+    /// whether it can return several rows
+    is_relation: bool,
+    /// a superset of the attributes that it reads, in which `None` stands for all
+    attributes: Vec<Option<Keyword>>,
+}
+
+/// What one variable is computed from.
+#[derive(Default)]
+struct Operands<'a> {
+    visited: Vec<&'a Symbol>,
+    lookups: Vec<&'a Lookup<'a>>,
+    /// the attributes that derivations may read
+    attributes: Vec<Option<Keyword>>,
+    /// the entities that those derivations are asked about
+    subjects: Vec<&'a Symbol>,
+    sources: Vec<&'a Symbol>,
+}
+
+impl<'a> DataFlow<'a> {
+    pub(super) fn new(params: &'a [FunctionParam], clauses: &'a [Edn], rules: Option<&Edn>) -> DataFlow<'a> {
+        let mut flow = DataFlow { params, lookups: Vec::new(), derivations: Vec::new() };
+        let mut compound = Vec::new();
+        for clause in clauses {
+            match clause.as_seq().unwrap_or_default() {
+                [call, binding] if call.as_seq().is_some() && is_call(call) => {
+                    flow.add_call(call, binding, rules)
+                }
+                [call] if call.as_seq().is_some() => {}
+                [head, ..] if is_operator(head) => compound.push(clause),
+                [source, head, ..] if is_source(source) && is_operator(head) => compound.push(clause),
+                [source, terms @ ..] if is_source(source) => flow.add_lookup(terms),
+                terms => flow.add_lookup(terms),
+            }
+        }
+        // A rule, an `or` or an `optional` binds those of its variables that nothing else does.
+        let mut bound: Vec<Symbol> = params.iter().flat_map(|param| param.vars.clone()).collect();
+        bound.extend(flow.lookups.iter().flat_map(|it| it.entity.into_iter().chain([it.value])).cloned());
+        bound.extend(flow.derivations.iter().flat_map(|derivation| derivation.outputs.clone()));
+        for clause in compound.into_iter().filter(|clause| !is_negation(clause)) {
+            let (inputs, outputs) = variables_of(clause).into_iter().partition(|var| bound.contains(var));
+            let attributes = attributes_in(clause, rules);
+            flow.derivations.push(Derivation { inputs, outputs, is_relation: false, attributes });
+        }
+        flow
+    }
+
+    fn add_lookup(&mut self, terms: &'a [Edn]) {
+        if let [entity, attribute, value, ..] = terms
+            && let Some(value) = variable(value)
+        {
+            self.lookups.push(Lookup { entity: variable(entity), attribute: attribute.as_keyword(), value });
+        }
+    }
+
+    fn add_call(&mut self, call: &'a Edn, binding: &'a Edn, rules: Option<&Edn>) {
+        let parts = call.as_seq().unwrap_or_default();
+        if let ([name, _, entity, attribute, _], Some(value)) = (parts, variable(binding))
+            && is_symbol(name, "get-else")
+        {
+            return self.lookups.push(Lookup {
+                entity: variable(entity),
+                attribute: attribute.as_keyword(),
+                value,
+            });
+        }
+        let takes_rules = parts.iter().any(|part| is_symbol(part, "%"));
+        self.derivations.push(Derivation {
+            // The variables within an argument are those of a subquery.
+            inputs: parts.iter().filter_map(variable).cloned().collect(),
+            outputs: variables_of(binding),
+            is_relation: is_list_binding(binding),
+            attributes: attributes_in(&Edn::vector(vec![call.clone()]), rules.filter(|_| takes_rules)),
+        });
+    }
+
+    /// The updates of `forms`. Adds the variables that they need to `columns`, which starts with those of the template.
+    pub(super) fn updates(&self, forms: &[Edn], columns: &mut Vec<Symbol>) -> Vec<TemplateUpdate> {
+        let mut updates = Vec::new();
+        for (at, form) in forms.iter().enumerate() {
+            let (mut written, in_form) = (Vec::new(), variables_of(form));
+            written_values(form, &mut written);
+            for (attribute, var) in written {
+                let Some(value) = columns.iter().position(|column| column == var) else { continue };
+                if self.param_of(var).is_some() || !self.derivations.iter().any(|it| it.outputs.contains(var))
+                {
+                    continue;
+                }
+                let mut operands = Operands::default();
+                self.trace(var, &in_form, &mut operands);
+                for attribute in operands.updated_attributes(attribute) {
+                    let [holders, sources] = self
+                        .origins(&operands, attribute.as_ref())
+                        .map(|vars| vars.into_iter().map(|var| column_of(var, columns)).collect());
+                    updates.push(TemplateUpdate { form: at, attribute, value, holders, sources });
+                }
+            }
+        }
+        updates
+    }
+
+    fn param_of(&self, var: &Symbol) -> Option<&'a FunctionParam> {
+        self.params.iter().find(|param| param.vars.contains(var))
+    }
+
+    /// The position in the list that binds `var`, if it is a parameter of that kind.
+    fn position_of(&self, var: &Symbol) -> Option<&'a Symbol> {
+        self.param_of(var)?.position.as_ref()
+    }
+
+    /// Adds what `var` is computed from. `in_form` has the variables of the form that writes the result.
+    fn trace<'s>(&'s self, var: &'s Symbol, in_form: &[Symbol], operands: &mut Operands<'s>) {
+        if operands.visited.contains(&var) {
+            return;
+        }
+        operands.visited.push(var);
+        if self.param_of(var).is_some() {
+            return operands.sources.extend(self.position_of(var));
+        }
+        operands.lookups.extend(self.lookups.iter().filter(|lookup| lookup.value == var));
+        for derivation in self.derivations.iter().filter(|derivation| derivation.outputs.contains(var)) {
+            operands.attributes.extend(derivation.attributes.iter().cloned());
+            if derivation.is_relation {
+                operands.sources.extend(&derivation.outputs);
+            }
+            for input in &derivation.inputs {
+                // How the query finds the entity that is updated does not matter.
+                if !derivation.attributes.is_empty() && in_form.contains(input) {
+                    operands.subjects.push(input);
+                } else {
+                    self.trace(input, in_form, operands);
+                }
+            }
+        }
+    }
+
+    /// The variables of [`TemplateUpdate::holders`] and [`TemplateUpdate::sources`], if `attribute` is the one updated.
+    fn origins<'s>(&'s self, operands: &Operands<'s>, attribute: Option<&Keyword>) -> [Vec<&'s Symbol>; 2] {
+        let (mut holders, mut sources) = (operands.subjects.clone(), operands.sources.clone());
+        for lookup in &operands.lookups {
+            let is_old_value = lookup.attribute.is_none() || lookup.attribute == attribute;
+            if is_old_value { &mut holders } else { &mut sources }.extend(lookup.entity);
+        }
+        sources.retain(|var| !holders.contains(var));
+        // Two elements of a list can name the same entity, directly or by a key.
+        for entity in [holders.clone(), sources.clone()].concat() {
+            let keys =
+                self.lookups.iter().filter(|lookup| lookup.entity == Some(entity)).map(|lookup| lookup.value);
+            sources.extend(keys.chain([entity]).filter_map(|var| self.position_of(var)));
+        }
+        // A parameter is the same in all rows, or else its position stands for it.
+        [holders, sources].map(|vars| vars.into_iter().filter(|var| self.param_of(var).is_none()).collect())
+    }
+}
+
+impl Operands<'_> {
+    /// The attributes that are both read and written. `written` is `None` if the form does not name it.
+    fn updated_attributes(&self, written: Option<&Keyword>) -> Vec<Option<Keyword>> {
+        let mut read = self.attributes.clone();
+        read.extend(self.lookups.iter().map(|lookup| lookup.attribute.cloned()));
+        read.sort_unstable();
+        read.dedup();
+        match written {
+            Some(written) if read.iter().any(|it| it.as_ref().is_none_or(|it| it == written)) => {
+                vec![Some(written.clone())]
+            }
+            Some(_) => Vec::new(),
+            None => read,
+        }
+    }
+}
+
+fn column_of(var: &Symbol, columns: &mut Vec<Symbol>) -> usize {
+    columns.iter().position(|column| column == var).unwrap_or_else(|| {
+        columns.push(var.clone());
+        columns.len() - 1
+    })
+}
+
+/// Adds the variables that `form` may assert as values, each with its attribute if the form names it.
+fn written_values<'f>(form: &'f Edn, found: &mut Vec<(Option<&'f Keyword>, &'f Symbol)>) {
+    let Some((operation, args)) = form.as_seq().and_then(<[Edn]>::split_first) else {
+        return values_in(None, form, found);
+    };
+    match (operation.as_keyword().map_or("", Keyword::as_str), args) {
+        ("db/add", [_, a, v]) | ("db/cas" | "db.fn/cas", [_, a, _, v]) => values_in(a.as_keyword(), v, found),
+        ("db/patch", [_, map]) => values_in(None, map, found),
+        ("db/retract" | "db/retractEntity" | "db.fn/retractEntity", _) => {}
+        _ => args.iter().for_each(|arg| values_in(None, arg, found)),
+    }
+}
+
+fn values_in<'f>(
+    attribute: Option<&'f Keyword>,
+    form: &'f Edn,
+    found: &mut Vec<(Option<&'f Keyword>, &'f Symbol)>,
+) {
+    match &form.node {
+        Node::Vector(items) | Node::List(items) | Node::Set(items) => {
+            items.iter().for_each(|item| values_in(attribute, item, found));
+        }
+        Node::Map(entries) => {
+            for (key, value) in entries {
+                if key.as_keyword().is_none_or(|key| key.as_str() != "db/id") {
+                    values_in(key.as_keyword(), value, found);
+                }
+            }
+        }
+        _ => found.extend(variable(form).map(|var| (attribute, var))),
+    }
+}
+
+/// The keywords in `clause` and `rules`, and `None` if they call a stored function, whose body can change.
+fn attributes_in(clause: &Edn, rules: Option<&Edn>) -> Vec<Option<Keyword>> {
+    let forms = Vec::from_iter(rules.into_iter().chain([clause]));
+    let mut found = Vec::from_iter(forms.iter().any(|form| calls_unknown(form)).then_some(None));
+    let mut open = forms;
+    while let Some(form) = open.pop() {
+        found.extend(form.as_keyword().cloned().map(Some));
+        open.extend(form.as_seq().unwrap_or_default());
+        open.extend(form.as_map().unwrap_or_default().iter().flat_map(|(key, value)| [key, value]));
+    }
+    found
+}
+
+fn variables_of(form: &Edn) -> Vec<Symbol> {
+    let mut found = Vec::new();
+    variables(form, &mut found);
+    found
+}
+
+/// True for `[?x ...]` and `[[?x ?y]]`.
+pub(super) fn is_list_binding(binding: &Edn) -> bool {
+    match binding.as_seq() {
+        Some([tuple]) => tuple.as_seq().is_some(),
+        Some([_, dots]) => is_symbol(dots, "..."),
+        _ => false,
+    }
+}
+
+fn is_symbol(form: &Edn, name: &str) -> bool {
+    form.as_symbol().is_some_and(|symbol| symbol.as_str() == name)
+}
+
+fn is_source(form: &Edn) -> bool {
+    form.as_symbol().is_some_and(|symbol| symbol.as_str().starts_with('$'))
+}
+
+/// True for the name of a rule, or of a construct such as `or`.
+fn is_operator(form: &Edn) -> bool {
+    form.as_symbol().is_some() && variable(form).is_none() && !is_source(form) && !is_symbol(form, "_")
+}
+
+/// Distinguishes a call from a lookup ref in the entity position of a pattern.
+fn is_call(form: &Edn) -> bool {
+    form.as_list().is_some() || form.as_seq().and_then(<[Edn]>::first).is_some_and(is_operator)
+}
+
+fn is_negation(clause: &Edn) -> bool {
+    let mut heads = clause.as_seq().unwrap_or_default().iter().take(2);
+    heads.any(|head| is_symbol(head, "not") || is_symbol(head, "not-join"))
+}

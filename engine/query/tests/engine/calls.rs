@@ -1,0 +1,273 @@
+//! Several calls of stored functions in one transaction never lose an update.
+
+use annals_db::{Db, Incarnation, Options};
+use annals_edn::{Error, read_one};
+use annals_query::Datalog;
+use annals_query::policy::{Policies, Policy};
+use annals_seeds::{scaled, seeds};
+
+use crate::policies::{actor, commit, try_commit};
+use crate::random::Random;
+use crate::support::{answer, context, index};
+
+const SCHEMA: &str = r#"[
+ {:db/ident :account/no :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
+ {:db/ident :account/balance :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+ {:db/ident :account/tags :db/valueType :db.type/string :db/cardinality :db.cardinality/many}
+ {:db/ident :line/account :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
+ {:db/ident :line/amount :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+ {:db/ident :slot/room :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+ {:db/ident :slot/hour :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/index true}
+ {:db/ident :slot/key :db/valueType :db.type/tuple :db/tupleAttrs [:slot/room :slot/hour]
+  :db/cardinality :db.cardinality/one :db/index true}]"#;
+
+const FUNCTIONS: &str = r#"[
+ {:db/ident :f/transfer
+  :db/fn {:params [?from ?to ?amount]
+          :where [[?from :account/balance ?a] [(- ?a ?amount) ?a2] [?to :account/balance ?b] [(+ ?b ?amount) ?b2]]
+          :tx [[:db/cas ?from :account/balance ?a ?a2] [:db/cas ?to :account/balance ?b ?b2]]}}
+ {:db/ident :f/add
+  :db/fn {:params [?e ?by] :where [[(get-else $ ?e :account/balance 0) ?n] [(+ ?n ?by) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/set :db/fn {:params [?e ?n] :tx [[:db/add ?e :account/balance ?n]]}}
+ {:db/ident :f/swap :db/fn {:params [?e ?old ?new] :tx [[:db/cas ?e :account/balance ?old ?new]]}}
+ {:db/ident :f/book
+  :db/fn {:params [?hour] :new [?slot] :tx [{:db/id ?slot :slot/hour ?hour}] :else {:message "it is taken"}
+          :where [[(- ?hour 2) ?from] [(+ ?hour 2) ?to]
+                  (not-join [?from ?to] [_ :slot/hour ?other] [(< ?from ?other)] [(< ?other ?to)])]}}
+ {:db/ident :f/book-room
+  :db/fn {:params [?room ?hour] :where [[(tuple ?room ?hour) ?key] (not [_ :slot/key ?key])]
+          :tx [{:slot/room ?room :slot/hour ?hour}]}}
+ {:db/ident :f/tag-rich
+  :db/fn {:params [?least] :where [[?e :account/balance ?n] [(>= ?n ?least)]] :tx [[:db/add ?e :account/tags "rich"]]}}
+ {:db/ident :f/tag :db/fn {:params [?e] :tx [[:db/add ?e :account/tags "x"]]}}
+ {:db/ident :f/untag :db/fn {:params [?e] :tx [[:db/patch ?e {:account/tags []}]]}}
+ {:db/ident :f/delete :db/fn {:params [?e] :tx [[:db/retractEntity ?e]]}}
+ {:db/ident :f/delete-lines :db/fn {:params [?e] :where [[?l :line/account ?e]] :tx [[:db/retractEntity ?l]]}}
+ {:db/ident :f/close :db/fn {:params [?e] :tx [[:f/delete-lines ?e] [:db/retractEntity ?e]]}}
+ {:db/ident :f/add-twice
+  :db/fn {:params [?e] :where [[?e :account/balance ?n] [(inc ?n) ?m]] :tx [[:f/add ?e 1] [:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/add-to-new :db/fn {:new [?e] :tx [[:f/add ?e 1] [:f/add ?e 1]]}}
+ {:db/ident :f/open :db/fn {:params [?no] :tx [{:account/no ?no :account/tags "new"} [:f/fund ?no]]}}
+ {:db/ident :f/fund :db/fn {:params [?no] :tx [{:account/no ?no :account/balance 5}]}}
+ {:db/ident :f/stamp
+  :db/fn {:params [?e] :where [[?e :account/balance] [(basis-t $) ?t] [(rand-int 1000000) ?r] [(+ ?t ?r) ?n]]
+          :tx [{:line/amount ?n}]}}
+ {:db/ident :f/transfers
+  :db/fn {:params [[[?from ?to ?amount]]]
+          :where [[?from :account/balance ?a] [(- ?a ?amount) ?a2] [?to :account/balance ?b] [(+ ?b ?amount) ?b2]]
+          :tx [{:db/id ?from :account/balance ?a2} {:db/id ?to :account/balance ?b2}]}}
+ {:db/ident :f/visits
+  :db/fn {:params [[?no ...]] :where [[?e :account/no ?no] [?e :account/balance ?n] [(inc ?n) ?m]] :tx [[:f/set ?e ?m]]}}
+ {:db/ident :f/charge-both
+  :db/fn {:params [?x ?y] :where [[?x :account/balance ?a] [(dec ?a) ?a2] [?y :account/balance ?b] [(dec ?b) ?b2]]
+          :tx [[:db/add ?x :account/balance ?a2] [:db/add ?y :account/balance ?b2]]}}
+ {:db/ident :f/post
+  :db/fn {:where [[?l :line/account ?e] [?l :line/amount ?x] [?e :account/balance ?n] [(+ ?n ?x) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/raise
+  :db/fn {:where [[?l :line/account ?e] [?l :line/amount] [?e :account/balance ?n] [(* ?n 2) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/at-least
+  :db/fn {:params [[[?e ?least]]] :where [[?e :account/balance ?n] [(max ?n ?least) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/order
+  :db/fn {:params [?counter [?amount ...]] :new [?line]
+          :where [[?counter :account/balance ?n] [(inc ?n) ?next] [(+ ?n ?amount) ?total]]
+          :tx [[:db/cas ?counter :account/balance ?n ?next] {:db/id ?line :line/amount ?total}]}}
+ {:db/ident :p/visible? :db/fn {:params [?e] :where [(or [?e :slot/hour] [?e :account/no])]}}]"#;
+
+/// The entities 1 to 6 are accounts with that number and a balance of 100. Account 6 has two equal lines.
+fn bank() -> Db {
+    let account = |no| format!("{{:db/id {no} :account/no {no} :account/balance 100}}");
+    let lines = "{:line/account 6 :line/amount 7} {:line/account 6 :line/amount 7}";
+    let data = format!("[{} {lines}]", String::from_iter((1..=6).map(account)));
+    [SCHEMA, FUNCTIONS, &data]
+        .iter()
+        .fold(Db::empty(Incarnation(5), Options::default()), |db, text| commit(&db, text))
+}
+
+fn rejection(db: &Db, forms: &str) -> Error {
+    try_commit(&db.fork(), &format!("[{forms}]")).map(drop).expect_err(forms)
+}
+
+/// The balances, the tags and the booked hours.
+fn contents(db: &Db) -> String {
+    let queries = [
+        "[:find ?no ?n :where [?e :account/no ?no] [?e :account/balance ?n]]",
+        "[:find ?no ?tag :where [?e :account/no ?no] [?e :account/tags ?tag]]",
+        "[:find ?hour (count ?e) :where [?e :slot/hour ?hour]]",
+    ];
+    format!("{:?}", queries.map(|query| answer(db, query, "").expect("the query is valid")))
+}
+
+#[test]
+fn a_lost_update_is_rejected_with_both_places() {
+    let balance = ":account/balance]";
+    let cases = [
+        (
+            "[:f/transfer 1 2 30] [:f/transfer 1 3 30]",
+            "[1 :f/transfer 0]",
+            format!("[0 :f/transfer 0 {balance}"),
+        ),
+        ("[:f/add 1 1] [:f/add 2 1] [:f/add 1 1]", "[2 :f/add]", format!("[0 :f/add 0 {balance}")),
+        ("[:db/add 1 :account/balance 101] [:f/add 1 1]", "[1 :f/add]", format!("[0 {balance}")),
+        ("[:f/add 1 1] [:db/cas 1 :account/balance 100 101]", "[1]", format!("[0 :f/add 0 {balance}")),
+        ("[:f/swap 1 100 70] [:f/swap 1 100 70]", "[1 :f/swap 0]", format!("[0 :f/swap 0 {balance}")),
+        ("[:f/add 1 50] [:f/tag-rich 120]", "[1 :f/tag-rich]", format!("[0 :f/add 0 {balance}")),
+        ("[:f/book 9] [:f/book 15] [:f/book 10]", "[2 :f/book]", "[0 :f/book 0 :slot/hour]".into()),
+        ("[:f/book-room 1 9] [:f/book-room 1 9]", "[1 :f/book-room]", "[0 :f/book-room 0 :slot/key]".into()),
+        ("[:f/tag 1] [:f/untag 1]", "[1 :f/untag 0]", "[0 :f/tag 0 :account/tags]".into()),
+        ("[:f/add 1 1] [:f/delete 1]", "[1 :f/delete 0]", format!("[0 :f/add 0 {balance}")),
+        ("[:f/add \"new\" 1] [:f/add \"new\" 1]", "[1 :f/add]", format!("[0 :f/add 0 {balance}")),
+        ("[:f/add-to-new]", "[0 :f/add-to-new 1 :f/add]", format!("[0 :f/add-to-new 0 :f/add 0 {balance}")),
+        (
+            "[:f/add-twice 1]",
+            "[0 :f/add-twice 0 :f/add 0 :account/balance]",
+            format!("[0 :f/add-twice 1 {balance}"),
+        ),
+        (
+            "[:f/transfers [[1 2 30] [1 3 30]]]",
+            "[0 :f/transfers 2 :account/balance]",
+            format!("[0 :f/transfers 0 {balance}"),
+        ),
+        (
+            "[:f/transfers [[1 2 30] [1 2 30]]]",
+            "[0 :f/transfers 0 :account/balance]",
+            format!("[0 :f/transfers 0 {balance}"),
+        ),
+        (
+            "[:f/visits [1 2 1]]",
+            "[0 :f/visits 0 :f/set 0 :account/balance]",
+            format!("[0 :f/visits 0 :f/set 0 {balance}"),
+        ),
+        (
+            "[:f/charge-both 1 1]",
+            "[0 :f/charge-both 1 :account/balance]",
+            format!("[0 :f/charge-both 0 {balance}"),
+        ),
+        ("[:f/post]", "[0 :f/post 0 :account/balance]", format!("[0 :f/post 0 {balance}")),
+    ];
+    for db in [bank(), index(&bank())] {
+        for (forms, path, other) in &cases {
+            let error = rejection(&db, forms);
+            let found = (error.code_info().name, error.detail("path"), error.detail("other"));
+            assert_eq!(found, ("CALL_CONFLICT", Some(*path), Some(other.as_str())), "{forms}: {error}");
+            assert!(error.hint_text().is_some_and(|hint| hint.contains("serializable")), "{forms}");
+        }
+    }
+}
+
+#[test]
+fn different_results_for_one_value_name_both_calls() {
+    let error = rejection(&bank(), "[:f/add 1 1] [:f/add 1 2]");
+    assert_eq!(error.code_info().name, "DATOMS_CONFLICT");
+    assert!(
+        error.message().ends_with("[0 :f/add 0 :account/balance] and [1 :f/add 0 :account/balance]"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_tempid_that_resolves_to_an_existing_entity_is_not_read_as_empty() {
+    let error = rejection(&bank(), r#"[:f/add "it" 1] {:db/id "it" :account/no 1}"#);
+    assert_eq!(error.hint_text(), Some("pass a lookup ref instead of the tempid"));
+}
+
+#[test]
+fn calls_that_lose_nothing_commit_together() {
+    let db = bank();
+    for (forms, in_sequence) in [
+        (
+            "[:f/transfer 1 2 30] [:f/transfer 3 4 30]",
+            "[:f/add 1 -30] [:f/add 2 30] [:f/add 3 -30] [:f/add 4 30]",
+        ),
+        ("[:f/transfers [[1 2 30] [3 4 30]]]", "[:f/transfer 1 2 30] [:f/transfer 3 4 30]"),
+        ("[:f/add 1 0] [:f/add 1 0] [:f/tag 1] [:f/tag 1]", "[:f/tag 1]"),
+        ("[:f/add 1 5] [:f/tag-rich 120]", "[:f/add 1 5]"),
+        ("[:f/tag-rich 120] [:f/add 1 50]", "[:f/add 1 50]"),
+        (
+            "[:f/book 9] [:f/book 11] [:f/book-room 1 20] [:f/book-room 2 20]",
+            "{:slot/hour 9} {:slot/hour 11} {:slot/hour 20} {:slot/hour 20}",
+        ),
+        ("[:f/add 1 5] [:f/stamp 1]", "[:f/add 1 5]"),
+        ("{:db/id \"new\" :account/no 7} [:f/add \"new\" 5]", "{:account/no 7 :account/balance 5}"),
+        ("[:f/open 7]", "{:account/no 7 :account/balance 5 :account/tags \"new\"}"),
+        ("[:f/close 6]", "[:db/retractEntity 6]"),
+        ("[:f/order 1 [5 6 7]]", "[:f/add 1 1]"),
+        ("[:f/raise]", "[:f/add 6 100]"),
+        ("[:f/at-least [[1 150] [1 150]]]", "[:f/add 1 50]"),
+        ("[:f/visits [1 2]]", "[:f/add 1 1] [:f/add 2 1]"),
+    ] {
+        let after = |forms| contents(&commit(&db.fork(), &format!("[{forms}]")));
+        assert_eq!(after(forms), after(in_sequence), "{forms}");
+    }
+}
+
+#[test]
+fn an_attribute_that_is_created_on_first_use_loses_no_update() {
+    let function = "[{:db/ident :f/count :db/fn {:params [?e]
+      :where [[(get-else $ ?e :count 0) ?n] [(inc ?n) ?m]] :tx [[:db/add ?e :count ?m]]}}]";
+    let db = commit(
+        &Db::empty(Incarnation(5), Options { schema_on_write: false, ..Options::default() }),
+        function,
+    );
+    assert_eq!(rejection(&db, "[:f/count 50] [:f/count 50]").code_info().name, "CALL_CONFLICT");
+    commit(&db, "[[:f/count 50] [:f/count 51]]");
+}
+
+#[test]
+fn a_policy_does_not_hide_the_earlier_calls() {
+    let (db, functions, policies) = (bank(), Datalog::default(), Policies::default());
+    let (predicates, callable) = ([read_one("p/visible?").unwrap()], ["f/book".to_owned()]);
+    let outcome = |text: &str| {
+        let policy = Policy { read: Some(&predicates), write: &predicates, functions: &callable };
+        let (tx_data, context) = (read_one(text).unwrap(), context(&db, &functions));
+        let body = policies.transact(&db, &db, &tx_data, &context, &actor("{}"), Some(policy), false);
+        body.map(drop).map_err(|error| error.code_info().name)
+    };
+    assert_eq!(outcome("[[:f/book 9] [:f/book 12]]"), Ok(()));
+    assert_eq!(outcome("[[:f/book 9] [:f/book 10]]"), Err("CALL_CONFLICT"));
+}
+
+fn random_call(random: &mut Random) -> String {
+    let (x, step, amount) = (random.below(6), 1 + random.below(5), 10 * random.below(3));
+    let (x, y) = (1 + x, 1 + (x + step) % 6);
+    match random.below(7) {
+        0 | 1 => format!("[:f/transfer {x} {y} {amount}]"),
+        2 => format!("[:f/add {x} {amount}]"),
+        3 => format!("[:f/book {}]", random.below(60)),
+        4 => format!("[:f/book-room {x} {}]", 100 + amount),
+        5 => format!("[:f/tag-rich {}]", 100 + 2 * amount),
+        _ => format!("[:f/untag {x}]"),
+    }
+}
+
+#[test]
+fn a_batch_equals_its_calls_in_sequence_or_is_rejected_whatever_the_indexes() {
+    const SEEDS: u64 = 40;
+    let (mut accepted, mut conflicts) = (0, 0);
+    for seed in seeds(0..SEEDS) {
+        let (random, mut db) = (&mut Random(seed), bank());
+        for _ in 0..8 {
+            let calls = Vec::from_iter((0..2 + random.below(3)).map(|_| random_call(random)));
+            let batch = format!("[{}]", calls.join(" "));
+            let outcome = try_commit(&db.fork(), &batch);
+            let shown =
+                |outcome: &Result<Db, Error>| outcome.as_ref().map(contents).map_err(ToString::to_string);
+            assert_eq!(shown(&outcome), shown(&try_commit(&index(&db), &batch)), "seed {seed}: {batch}");
+            let Ok(together) =
+                outcome.inspect_err(|error| conflicts += u64::from(error.detail("other").is_some()))
+            else {
+                continue;
+            };
+            db = calls.iter().fold(db, |db, call| commit(&db, &format!("[{call}]")));
+            assert_eq!(contents(&together), contents(&db), "seed {seed}: {batch}");
+            accepted += 1;
+        }
+    }
+    assert!(
+        accepted.min(conflicts) > scaled(SEEDS) / 2,
+        "{accepted} were accepted, and {conflicts} had conflicts"
+    );
+}
