@@ -146,7 +146,7 @@ fn a_store_gets_uniqueness_on_many_values_and_a_composite_that_was_never_backfil
     let folder = Folder::empty();
     let store = folder.store(&folder.file("store"));
     let rows: String = (0..11_000).map(|n| format!("{{:seat/row {n} :seat/number 1}}")).collect();
-    store.create("hall", &format!("[{}] [{rows}] [{}]", seats(), place()));
+    store.create("hall", &format!("[{}] [{rows}] [{} [:db/checked \"annals.tx\"]]", seats(), place()));
     let schema = seats()
         .replace(":seat/row :db/valueType", ":seat/row :db/unique :db.unique/value :db/valueType")
         + &place();

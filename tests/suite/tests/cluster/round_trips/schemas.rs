@@ -15,7 +15,7 @@ const ENTITIES: usize = 24;
 /// The attributes that can be members of a composite, with their types. `:g/label` is distinct, but not declared unique.
 const MEMBERS: [(&str, &str); 6] =
     [("label", "string"), ("code", "long"), ("n", "long"), ("m", "long"), ("owner", "ref"), ("peer", "ref")];
-/// A function that calls a later one, a predicate that older values violate, specs with and without an ident, a
+/// A function that calls a later one, a predicate, specs with and without an ident, a
 /// partition, and a fact about an attribute.
 const RULES: [&str; 6] = [
     "[{:db/id :g/n :db.attr/preds f/ok?}]",
@@ -32,7 +32,8 @@ const RENAMES: [&str; 4] = [
     "[{:db/id :g/n :db/ident :r/n}] [{:db/id :r/n :db/ident :r/number}]",
     "[{:db/id :g/owner :db/ident :r/owner}]",
     "[{:db/id :f/small? :db/ident :f/tiny?}]",
-    "[{:db/id :g/tags :db/ident :r/tags}] [{:db/ident :g/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]",
+    "[{:db/id :g/tags :db/ident :r/tags}] [{:db/ident :g/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+      [:db/reuse-name :g/tags]]",
 ];
 
 /// The value of each member, with `@n` for the entity that is labeled `n`.
@@ -52,6 +53,14 @@ fn row(rng: &mut Rng, label: usize) -> Row {
         (_, "ref") => (rng.u8(..5) > 0).then(|| format!("@{}@", rng.usize(..ENTITIES))),
         _ => (rng.u8(..5) > 0).then(|| rng.u8(..3).to_string()),
     })
+}
+
+/// Removes the values that would violate [`RULES`].
+fn conform([_, code, n, m, owner, peer]: &mut Row) {
+    n.take_if(|n| n == "2");
+    code.take_if(|_| n.is_none());
+    m.take_if(|_| peer.is_none());
+    owner.take_if(|_| m.is_none());
 }
 
 fn entries(row: &Row) -> String {
@@ -89,6 +98,9 @@ fn generate(rng: &mut Rng, is_plain: bool) -> (String, Vec<Row>) {
     while rows.len() < ENTITIES {
         let mut row = row(rng, rows.len());
         row.iter_mut().for_each(|value| _ = value.take_if(|value| is_plain && value.starts_with('@')));
+        if !is_plain {
+            conform(&mut row);
+        }
         let key = |members: &[usize]| Vec::from_iter(members.iter().map(|at| row[*at].clone()));
         if keys.iter().all(|(members, seen)| !seen.contains(&key(members))) {
             for (members, seen) in &mut keys {
@@ -252,11 +264,23 @@ fn a_copy_keeps_the_predicates_of_attributes_without_a_type() {
     for database in ["free", "copy"] {
         folder.ok(&["db", "create", database, "--schema-flexibility", "read"]);
     }
-    folder.transact("free", "[{:g/n -1}] [{:db/id :g/n :db.attr/preds pos?}]");
+    folder.transact("free", "[{:g/n 1}] [{:db/id :g/n :db.attr/preds pos?}]");
     folder.ok("export free free.edn");
     folder.ok("import copy free.edn");
-    assert_eq!(folder.ok("query copy '[:find ?n . :where [_ :g/n ?n]]'"), "-1\n");
+    assert_eq!(folder.ok("query copy '[:find ?n . :where [_ :g/n ?n]]'"), "1\n");
     assert!(errors(&folder.run("transact copy", "[{:g/n -2}]")).contains("ATTR_PRED"));
+}
+
+#[test]
+fn an_import_rejects_a_constraint_that_its_data_violates() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let unchecked = r#"[{:g/n -1}] [{:db/id :g/n :db.attr/preds pos?} [:db/checked "annals.tx"]]"#;
+    cli.create("original", &format!("[{}] {unchecked}", attribute("n", "long", "")));
+    cli.ok("export original original.edn");
+    cli.ok("db create copy");
+    cli.fails("import copy original.edn", "does not hold for existing data");
+    assert_eq!(cli.ok("query copy '[:find ?n . :where [_ :g/n ?n]]'"), "-1\n");
 }
 
 #[test]
