@@ -2,9 +2,10 @@
 //! they reveal.
 //!
 //! A replacement is checked by `[:db/cas e a base value]`. That cannot retract, so a retraction is checked by the pair
-//! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values.
+//! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values. That pair
+//! would detach a component, and so prevent its deletion. An empty patch checks instead that the component still exists.
 
-use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value};
+use annals_db::{AttrId, Batch, Cardinality, Columns, Datom, Db, EntityId, Keyword, Range, TxBody, Value};
 use annals_edn::{Code, Error};
 use annals_wire::db::value_to_wire;
 use annals_wire::v1::value::Kind;
@@ -43,6 +44,14 @@ pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Valu
         let is_checked = is_shared && !db.schema().composites().contains(&a);
         let attribute =
             db.schema().attribute(a).filter(|it| is_checked && it.cardinality == Cardinality::One)?;
+        if let [Datom { v: Value::Ref(part), added: false, .. }] = *same
+            && attribute.component
+            && !has_facts_after(db, body, part)
+        {
+            let is_known = body.datoms.iter().any(|datom| datom.e == part) && ids.name(part).is_none();
+            let exists = vector(vec![keyword("db/patch"), forms::entity(part), forms::map(Vec::new())]);
+            return (is_known && has_facts_after(db, body, e)).then(|| vec![exists]);
+        }
         let base =
             same.iter().find(|datom| !datom.added).map_or_else(nil, |old| value_to_wire(old.v.as_ref()));
         let value = same.iter().find(|datom| datom.added).map(|new| {
@@ -53,6 +62,17 @@ pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Valu
         Some(of_change(forms::entity(e), &attribute.ident, base, value))
     };
     body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
+}
+
+/// Whether the replica has a fact about `e` once `body` is applied to `db`.
+fn has_facts_after(db: &Db, body: &TxBody, e: EntityId) -> bool {
+    let (mut scan, mut batch, mut before) = (db.scan(&Range::entity(e), Columns::A), Batch::new(None), 0);
+    // A replica reads only memory, so its scans do not fail.
+    while scan.next(&mut batch).unwrap_or(false) {
+        before += batch.rows;
+    }
+    let count = |added| body.datoms.iter().filter(|datom| datom.e == e && datom.added == added).count();
+    before + count(true) > count(false)
 }
 
 /// Whether the form `check` compares a value. The others guard and remove a draft.

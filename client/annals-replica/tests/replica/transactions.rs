@@ -154,6 +154,41 @@ fn a_checked_change_of_a_deleted_entity_is_rejected() {
 }
 
 #[test]
+fn an_offline_edit_does_not_revive_a_deleted_entity() {
+    let server = server_with_a_task();
+    let mut tab = device(&server);
+    let task = tab.rows("[:find ?e :where [?e :task/code]]").remove(0);
+    tab.edit(&format!(r#"[[:db/add {task} :task/title "mine"]]"#));
+    server.commit(&format!("[[:db/retractEntity {task}]]"));
+    tab.sync();
+    assert_eq!(tab.take_outcomes(), [Some(Code::NotAnEntity)]);
+    assert!(tab.rows(TITLES).is_empty());
+}
+
+#[test]
+fn a_checked_patch_deletes_a_component_unless_it_has_been_replaced() {
+    let step =
+        |rank: u8| format!(r#"[{{:task/code "a" :task/step {{:task/team "red" :step/ranks [{rank}]}}}}]"#);
+    for (theirs, outcome, left) in [("[]", None, vec![]), (&*step(2), Some(Code::NotAnEntity), vec!["2"])] {
+        let server = server_with_a_task();
+        server.commit(
+            "[{:db/ident :task/step :db/valueType :db.type/ref :db/cardinality :db.cardinality/one :db/isComponent true}
+              {:db/ident :step/ranks :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]",
+        );
+        server.commit(&step(1));
+        let mut tab = device(&server);
+        let patch = r#"[[:db/patch [:task/code "a"] {:task/step nil}]]"#;
+        tab.transact(patch, Transact { checked: true, ..Transact::default() }).unwrap();
+        server.commit(theirs);
+        tab.sync();
+        assert_eq!(tab.take_outcomes(), [outcome]);
+        tab.want(vec![scope("[:find ?e :where [?e :step/ranks]]", "")]);
+        tab.sync();
+        assert_eq!(tab.rows("[:find ?rank :where [_ :step/ranks ?rank]]"), left);
+    }
+}
+
+#[test]
 fn only_a_malformed_transaction_fails_locally() {
     let server = server_with_a_task();
     let mut tab = device(&server);
