@@ -228,7 +228,7 @@ impl Deletions {
 
     /// Rejects an assertion about an entity that a cascade deletes, which would leave a part of it. A plain reference to
     /// such an entity is valid, and a later stage rejects a checked one.
-    fn check_assertions(self, db: &Db, resolved: &Resolved, applied: &[Cascade]) -> Result<()> {
+    fn check_assertions(&mut self, db: &Db, resolved: &Resolved, applied: &[Cascade]) -> Result<()> {
         let mut assertions = resolved.facts.iter().filter(|fact| fact.added).peekable();
         if assertions.peek().is_none() {
             return Ok(());
@@ -243,7 +243,7 @@ impl Deletions {
     }
 
     /// The cascade that deletes each entity, directly or as a component.
-    fn causes(mut self, applied: &[Cascade]) -> FxHashMap<EntityId, Cascade> {
+    fn causes(&mut self, applied: &[Cascade]) -> FxHashMap<EntityId, Cascade> {
         self.parts.compact().sort_unstable();
         let mut todo = Vec::from_iter(applied.iter().map(|cascade| (cascade.referrer, *cascade)));
         let mut causes = FxHashMap::default();
