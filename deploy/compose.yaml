@@ -4,7 +4,7 @@
 #   docker compose run --rm cert ca --cluster annals --dir .
 #   for n in 1 2 3; do docker compose run --rm cert node node-$n --host transactor-$n --days 365 --dir .; done
 #   for n in 1 2; do docker compose run --rm cert node peer-$n --host peer-$n --days 365 --dir .; done
-#   docker compose run --rm cert client admin --days 365 --dir .
+#   docker compose run --rm cert client admin --role admin --days 365 --dir .
 #
 # Then start the cluster:
 #

@@ -24,8 +24,8 @@ CLASS = {"provisioner": "none", "allowVolumeExpansion": True, "metadata": {"name
 def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
     with control_plane(tmp_path_factory.mktemp("drills")) as release:
         release.server.ask("POST", "apis/storage.k8s.io/v1/storageclasses", CLASS)
-        values = "clients[0].name=shop,clients[0].role=writer,peer.drainDelaySeconds=2,backup.enabled=true"
-        values += ",transactor.persistence.storageClass=growing"
+        values = "clients[0].name=shop,clients[0].role=writer,clients[0].databases[0]=*,peer.drainDelaySeconds=2"
+        values += ",backup.enabled=true,transactor.persistence.storageClass=growing"
         release.shell(f"helm install annals deploy/helm/annals --wait --set '{values}'")
         yield release
 

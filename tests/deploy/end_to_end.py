@@ -49,7 +49,8 @@ def three_members(cluster: DisposableCluster, shop: Application) -> None:
 def install(cluster: DisposableCluster, chart: Path, tag: str) -> None:
     files = [ROOT / "deploy/helm/laptop.yaml", os.environ.get("ANNALS_VALUES")]
     values = [
-        "clients[0].name=shop,clients[0].role=writer",
+        # A writer needs `databases`, for which the released chart does not accept `*`.
+        "clients[0].name=shop,clients[0].role=admin",
         f"transactor.tolerations[0].key={TAINT},transactor.tolerations[0].operator=Exists",
         # Index jobs run during the steps, so that the servers have segments to cache and to copy.
         "transactor.config.index.threshold_bytes=10000",

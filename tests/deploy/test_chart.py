@@ -31,7 +31,10 @@ CASES: dict[str, Object] = {
     "defaults": {},
     "single": {"transactor": {"replicas": 1}, "peer": {"replicas": 1}},
     "seven": {"transactor": {"replicas": 7, "spread": "hard"}, "peer": {"replicas": 9, "spread": "hard"}},
-    "cert-manager": {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "role": "writer"}]},
+    "cert-manager": {
+        "tls": {"mode": "certManager"},
+        "clients": [{"name": "shop", "role": "writer", "databases": ["*"]}],
+    },
     "own-issuer": {"tls": {"mode": "certManager", "certManager": {"issuerRef": {"name": "db", "kind": "Issuer"}}}},
     "own-certificates": {"tls": {"mode": "existing", "existing": {"transactor": "t", "peer": "p", "admin": "a"}}},
     "bucket": {
@@ -155,8 +158,11 @@ def test_everything_is_valid_for_each_kubernetes_since_the_oldest() -> None:
         {"image": {"tag": 10**20}},
         {"peer": {"cache": {"size": "5 GB"}}},
         {"backup": {"keep": -1}},
-        {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "databases": []}]},
-        {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "databases": ["shop&roles=admin"]}]},
+        {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "role": "reader", "databases": []}]},
+        {
+            "tls": {"mode": "certManager"},
+            "clients": [{"name": "shop", "role": "reader", "databases": ["shop&roles=admin"]}],
+        },
     ],
 )
 def test_mistakes_in_values_are_refused(values: Object) -> None:
@@ -167,7 +173,9 @@ def test_mistakes_in_values_are_refused(values: Object) -> None:
 @pytest.mark.parametrize(
     ("values", "why"),
     [
-        ({"clients": [{"name": "shop", "databases": ["shop"]}]}, "requires tls.mode=certManager"),
+        ({"clients": [{"name": "shop"}]}, "needs a role"),
+        ({"clients": [{"name": "shop", "role": "reader"}]}, "needs databases"),
+        ({"clients": [{"name": "shop", "role": "reader", "databases": ["shop"]}]}, "requires tls.mode=certManager"),
         ({"peer": {"route": {"parentRefs": [{"name": "edge"}]}}}, "requires peer.hostNames"),
         ({"monitoring": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}}, "counted twice"),
         ({"tls": {"mode": "existing"}}, "must name a Secret"),

@@ -151,7 +151,8 @@ def come_and_go(peers: Peers, load: Load) -> None:
 def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster:
         cert = container(cluster, "dns-cert", {"volumes": ["pki:/data"]})
-        for words in ("ca --cluster dns", "node node-1 --host dns-member", f"node peer --host {NAME}", "client me"):
+        nodes = ("node node-1 --host dns-member", f"node peer --host {NAME}")
+        for words in ("ca --cluster dns", *nodes, "client me --role admin"):
             cert.execute("cert", *words.split(), "--dir", "/data")
         settings = {"node_id": "1", "data_dir": "/data", "bootstrap": "true", "advertise": "dns-member:7071"}
         server(cluster, "dns-member", "transactor", "node-node-1", **settings)

@@ -27,7 +27,8 @@ MANUAL = "docs/kubernetes.md"
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
     with control_plane(tmp_path_factory.mktemp("kubernetes")) as release:
-        values = "image.tag=before,clients[0].name=shop,clients[0].role=writer,peer.drainDelaySeconds=2"
+        # A writer needs `databases`, for which the released chart does not accept `*`.
+        values = "image.tag=before,clients[0].name=shop,clients[0].role=admin,peer.drainDelaySeconds=2"
         release.shell(f"helm install annals {RELEASED[-1]} --set '{values}'")
         release.settle()
         yield release

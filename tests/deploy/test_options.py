@@ -21,7 +21,10 @@ pytestmark = needs_pods
 
 VALUES: Object = {
     "tls": {"mode": "certManager"},
-    "clients": [{"name": "shop", "role": "writer", "databases": ["shop"]}, {"name": "report"}],
+    "clients": [
+        {"name": "shop", "role": "writer", "databases": ["shop"]},
+        {"name": "report", "role": "reader", "databases": ["*"]},
+    ],
     "listenHost": "[::]" if socket.has_dualstack_ipv6() else "0.0.0.0",
     "transactor": {"config": {"index": {"threshold_bytes": 1 << 16}}},
     "peer": {"cache": {"size": "100Mi"}},

@@ -255,7 +255,7 @@ def test_further_objects_may_be_templates() -> None:
 
 
 def test_the_notes_name_objects_that_are_there_and_say_how_to_restore() -> None:
-    values = {"fullnameOverride": "ledger", "backup": {"enabled": True}, "clients": [{"name": "shop"}]}
+    values = {"fullnameOverride": "ledger", "backup": {"enabled": True}, "clients": [{"name": "shop", "role": "admin"}]}
     notes = texts(values)["annals/templates/NOTES.txt"]
     said = set(re.findall(r"ledger-[a-z-]+", notes))
     assert len(said) == 4 and said <= {item["metadata"]["name"] for item in render(values)}

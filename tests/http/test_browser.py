@@ -157,7 +157,9 @@ def test_the_manuals_feed_survives_a_restart_behind_nginx_and_an_expired_token(s
     issuer = Issuer(tmp_path)
     cluster = start_cluster(issuer.settings)
     database, peer = cluster.create_database(SCHEMA), cluster.peers[0]
-    cluster.annals("access", "grant", "create", "page", "--principal", "jwt:page", "--role", "reader")
+    cluster.annals(
+        "access", "grant", "create", "page", "--principal", "jwt:page", "--role", "reader", "--database", "*"
+    )
     lifetime_seconds = 3600
 
     def commit(number):

@@ -120,7 +120,7 @@ def test_an_etag_changes_with_everything_that_the_response_depends_on(server):
         etag = books.get(operation, **parameters).headers["etag"]
         assert books.get(operation, {"if-none-match": etag}, **parameters).status == 304
 
-    key = server.create_key("--role", "reader", "--claim", "tenant=acme", *TENANT_POLICY)
+    key = server.create_key("--role", "reader", "--database", "*", "--claim", "tenant=acme", *TENANT_POLICY)
     acme = books.at(server.web.with_key(key))
     restricted, rows = fetch(acme, pinned, t=3)
     assert rows == ["b1"] and fetch(acme, restricted, t=3)[1] == "unchanged"
@@ -166,7 +166,9 @@ def test_a_transaction_of_many_chunks_is_one_event(server):
 
 def test_a_feed_applies_the_policy_and_ends_with_the_key(server):
     books = Database.create(server.web, BOOK_SCHEMA, OF_TENANT)
-    key = server.create_key("--role", "reader", "--claim", "tenant=acme", *TENANT_POLICY, name="feed")
+    key = server.create_key(
+        "--role", "reader", "--database", "*", "--claim", "tenant=acme", *TENANT_POLICY, name="feed"
+    )
     with feed(books.at(server.web.with_key(key))) as (_, events):
         books.transact(book("hidden", tenant="globex"))
         books.transact(book("b1", tenant="acme") + book("b2", tenant="globex"))

@@ -44,7 +44,7 @@ class Deployment(Servers):
         self._log_offsets = dict.fromkeys(SERVERS, 0)
         if not pki.exists():
             self.annals("cert", "ca", "--cluster", "test", "--dir", pki)
-            self.annals("cert", "client", "admin", "--dir", pki)
+            self.annals("cert", "client", "admin", "--role", "admin", "--dir", pki)
             for name in SERVERS:
                 self.annals("cert", "node", name, "--dir", pki)
         (directory / "pki").symlink_to(pki)

@@ -36,7 +36,7 @@ class Scenario:
         self.live.start(SERVERS)
         self.live.await_ready(SERVERS)
         self.live.annals("db", "create", DATABASE)
-        self.live.annals("access", "key", "create", "application", "--role", "reader")
+        self.live.annals("access", "key", "create", "application", "--role", "reader", "--database", "*")
         self._access_rules = self.live.annals("access", "export")
         self.clients = Clients(self.live, self.ledger)
         cleanup.callback(self.clients.stop)

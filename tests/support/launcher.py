@@ -121,7 +121,7 @@ class Servers:
         transactors = f"transactors = {json.dumps([*node_addresses.values()])}"
         members = ", ".join(f'{{ id = {name[-1]}, addr = "{address}" }}' for name, address in node_addresses.items())
         self.annals("cert", "ca", "--cluster", "test")
-        self.annals("cert", "client", "admin")
+        self.annals("cert", "client", "admin", "--role", "admin")
         for name, address in self.addresses.items():
             self.annals("cert", "node", name)
             own = f'id = "{name}"\n{transactors}'

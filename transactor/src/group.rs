@@ -8,6 +8,7 @@ mod collector_state;
 mod hot_lists;
 pub(crate) mod index_jobs;
 pub(crate) mod member_calls;
+pub(crate) mod new_databases;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -265,16 +266,15 @@ impl<E: Engine> GroupMember<E> {
     /// # Errors
     /// `NOT_LEADER`, `UNKNOWN_OUTCOME`.
     pub async fn command(&self, command: &Command) -> Result<CommandResult, Error> {
+        let term = self.term_as_leader()?;
+        result_of(self.inner.raft.propose(command.encode(), term).await.await)
+    }
+
+    /// The term in which this member can propose commands.
+    fn term_as_leader(&self) -> Result<u64, Error> {
         self.sound()?;
         let term = *self.inner.raft.leadership().borrow();
-        let Some(term) = term else {
-            return Err(not_leader(None));
-        };
-        match self.inner.raft.propose(command.encode(), term).await.await {
-            Outcome::Applied { result, .. } => Ok(result),
-            Outcome::NotAppended { .. } => Err(not_leader(None)),
-            Outcome::Unknown => Err(unknown_outcome()),
-        }
+        term.ok_or_else(|| not_leader(None))
     }
 
     /// Waits until `slot` has reached `t` here.
@@ -291,6 +291,14 @@ impl<E: Engine> GroupMember<E> {
                 format!("timed out waiting for database '{}' to reach t {t}", slot.name),
             )),
         }
+    }
+}
+
+fn result_of(outcome: Outcome) -> Result<CommandResult, Error> {
+    match outcome {
+        Outcome::Applied { result, .. } => Ok(result),
+        Outcome::NotAppended { .. } => Err(not_leader(None)),
+        Outcome::Unknown => Err(unknown_outcome()),
     }
 }
 

@@ -26,8 +26,8 @@ pub(crate) use history::History;
 pub use result::{CommandResult, Refusal, SectionResult};
 pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
 pub(crate) use rules::{
-    ID_LEVELS_VERSION, LOAD_VERSION, RECOVERY_VERSION, REFERENCES_VERSION, TENANTS_VERSION,
-    WORD_INDEX_VERSION,
+    ID_LEVELS_VERSION, LOAD_VERSION, RECOVERY_VERSION, REFERENCES_VERSION, RESTRICTIONS_VERSION,
+    TENANTS_VERSION, WORD_INDEX_VERSION,
 };
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 

@@ -29,16 +29,29 @@ impl Client {
     /// Applies all of `changes` or none. Repeating them has no further effect.
     ///
     /// # Errors
-    /// `ACCESS_EXISTS`, `INVALID_ARGUMENT`, `ROLE_MISSING`; `CLUSTER_VERSION` until an upgrade is finalized.
+    /// `ACCESS_EXISTS`, `INVALID_ARGUMENT`, `ROLE_MISSING`; `ACCESS_WIDENED` if they would lift a policy;
+    /// `CLUSTER_VERSION` until an upgrade is finalized.
     pub async fn update_access(&self, changes: Vec<Change>) -> Result<v1::UpdateAccessResponse> {
+        self.update_access_lifting(changes, &[]).await
+    }
+
+    /// Like [`Client::update_access`], but permits lifting the policies and conditions of the grants named in `lift`.
+    ///
+    /// # Errors
+    /// As [`Client::update_access`].
+    pub async fn update_access_lifting(
+        &self,
+        changes: Vec<Change>,
+        lift: &[String],
+    ) -> Result<v1::UpdateAccessResponse> {
         let changes = changes.into_iter().map(|change| v1::AccessChange { change: Some(change) }).collect();
-        let request = v1::UpdateAccessRequest { changes, timeout_ms: millis(TIMEOUT) };
+        let request = v1::UpdateAccessRequest { changes, timeout_ms: millis(TIMEOUT), lift: lift.to_vec() };
         let call = |channel, request| async move { service(channel).update_access(request).await };
         retry(self.shared.catalog(), TIMEOUT, &request, call).await
     }
 
     /// Creates an access key that does not expire, together with `grant`, whose name and principal are set to
-    /// `key:NAME`. Returns the key, which no server stores.
+    /// `key:NAME`. A reader or a writer must list its databases, or `*`. Returns the key, which no server stores.
     ///
     /// # Errors
     /// As [`Client::update_access`].

@@ -80,7 +80,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub mod internal {
     pub use crate::pinned::pinned;
     pub use crate::recovery::{claim_store, delete_database, own_credential, undelete_database};
-    pub use crate::storage::{Upload, load, restore_at_once};
+    pub use crate::storage::{Upload, load, restore_at_once, restore_from_backup};
     pub use crate::transact::mark_as_resent;
     pub use crate::warnings::describe_warning;
 }

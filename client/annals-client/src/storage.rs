@@ -223,6 +223,7 @@ fn restore_request(name: &str, root_hash: Bytes, timeout: Duration) -> v1::Resto
         // Lets a retry recognize the database that an earlier attempt created.
         incarnation: Bytes::copy_from_slice(uuid::Uuid::now_v7().as_bytes()),
         timeout_ms: millis(timeout),
+        source_name: String::new(),
     }
 }
 
@@ -248,7 +249,22 @@ pub async fn restore_at_once(
     root_hash: Bytes,
     timeout: Duration,
 ) -> Result<v1::DatabaseInfo> {
-    let request = restore_request(name, root_hash, timeout);
+    restore_from_backup(client, name, "", root_hash, timeout).await
+}
+
+/// Like [`restore_at_once`], for a root of the database that a backup calls `source_name`.
+///
+/// # Errors
+/// As [`restore_at_once`]; `ACCESS_WIDENED`.
+pub async fn restore_from_backup(
+    client: &Client,
+    name: &str,
+    source_name: &str,
+    root_hash: Bytes,
+    timeout: Duration,
+) -> Result<v1::DatabaseInfo> {
+    let source_name = source_name.to_owned();
+    let request = v1::RestoreDatabaseRequest { source_name, ..restore_request(name, root_hash, timeout) };
     let call = retry(&client.shared.transactors, timeout, &request, |channel, request| async move {
         without_waiting(AdminServiceClient::new(channel).restore_database(request).await)
     });

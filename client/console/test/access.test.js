@@ -71,7 +71,7 @@ test("under a policy, every screen works and none receives a hidden fact", async
 });
 
 test("a revoked key asks for another, and the editor keeps its text", async () => {
-  const page = await open({ url: server.url, key: await createKey("first", "--role", "reader") });
+  const page = await open({ url: server.url, key: await createKey("first", "--role", "reader", "--database", "*") });
   await visit(page, "query", { db: "sample", q: "[:find ?n :where [_ :label/name ?n]]" });
   await page.getByRole("textbox", { name: "Query" }).fill("[:find ?unfinished");
   await server.annals("access", "key", "revoke", "first");
@@ -133,7 +133,7 @@ test("a JWT signs in from the form, and without it if a proxy adds the header", 
   writeFileSync(file, JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1" }] }));
   const settings = [`issuer=${iss}`, "audience=annals", `jwks_file=${file}`].map((setting) => `--set=jwt.${setting}`);
   const { url, annals } = await startServer("--memory", "--sample", ...settings);
-  await annals("access", "grant", "create", "users", "--principal", "jwt:*", "--role", "reader");
+  await annals("access", "grant", "create", "users", "--principal", "jwt:*", "--role", "reader", "--database", "*");
   const parts = [
     { alg: "EdDSA", kid: "1" },
     { iss, aud: "annals", sub: "user", exp: Math.floor(Date.now() / 1000) + 600 },

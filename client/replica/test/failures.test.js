@@ -163,7 +163,7 @@ test("a narrower policy removes data, and a lost role removes all of it from the
 
 test("a revoked key is reported, and a new one sends the queue", async (t) => {
   const db = await database([task("a")]);
-  let token = await annals("access", "key", "create", "bob", "--role", "writer");
+  let token = await annals("access", "key", "create", "bob", "--role", "writer", "--database", "*");
   const replica = await loaded(t, db, { token: () => token, user: "bob" });
   await annals("access", "key", "revoke", "bob");
   await until(replica, () => replica.status.error?.code === "UNAUTHENTICATED");

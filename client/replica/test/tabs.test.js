@@ -175,7 +175,7 @@ test("an update that waits for a hanging store is applied, also if the connectio
 test("a tab takes over from an owner whose token is rejected", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
   const [db, [options]] = [await database(), browser()];
-  const token = await annals("access", "key", "create", "old", "--role", "writer");
+  const token = await annals("access", "key", "create", "old", "--role", "writer", "--database", "*");
   const first = await loaded(t, db, { ...options, user: "ana", token });
   const second = await loaded(t, db, { ...options, user: "ana" });
   await annals("access", "key", "revoke", "old");

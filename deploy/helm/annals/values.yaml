@@ -297,18 +297,17 @@ tls:
     # -- Secret with the same keys for the administrator identity, which backups, tests and upgrade hooks use
     admin: ""
 
-# -- Client applications, such as `[{name: shop, role: writer}]`. Each gets a certificate in the Secret
-# `RELEASE-client-NAME`. The role is `reader` (default), `writer` or `admin`. With `tls.mode: certManager`, `databases:
-# [shop]` restricts a client to the listed databases
-# @schema {"items": {"type": "object", "required": ["name"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}, "role": {"enum": ["reader", "writer", "admin"]}, "databases": {"type": "array", "minItems": 1, "items": {"type": "string", "pattern": "^[A-Za-z0-9-]{1,128}$"}}}}}
+# -- Client applications, such as `[{name: shop, role: writer, databases: ["*"]}]`. Each gets a certificate in the Secret
+# `RELEASE-client-NAME`. The role is `reader`, `writer` or `admin`. A reader or a writer needs `databases`: `["*"]` for
+# all, or with `tls.mode: certManager`, their names
+# @schema {"items": {"type": "object", "required": ["name"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}, "role": {"enum": ["reader", "writer", "admin"]}, "databases": {"type": "array", "minItems": 1, "items": {"type": "string", "pattern": "^([*]|[A-Za-z0-9-]{1,128})$"}}}}}
 clients: []
 
 auth:
   # -- Existing Secret whose key `pairs` has one `key,secret` per line. Each pair is a writer on the served databases.
   # Peer servers reload it without a restart
   pairsSecret: ""
-  # -- Seconds that a peer server can be cut off from the transactors before it rejects access keys, JWTs and callers
-  # with a policy
+  # -- Seconds that a peer server can be cut off from the transactors before it rejects its clients
   # @schema {"minimum": 1}
   staleAfterSeconds: 30
 

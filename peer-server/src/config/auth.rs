@@ -26,7 +26,7 @@ pub struct Auth {
     pub pairs_file: Option<PathBuf>,
     /// Key pairs that are admins, each as `key,secret`.
     pub admin_pairs: Vec<String>,
-    /// The time without contact with the cluster after which keys, JWTs and callers with a policy are rejected.
+    /// The time without contact with the cluster after which clients are rejected.
     pub stale_after_ms: u64,
     /// Whether a request without a credential is served as an administrator's.
     pub disabled: bool,

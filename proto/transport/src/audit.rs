@@ -102,6 +102,7 @@ fn describe(change: &Change) -> String {
         Change::ReplaceGrant(grant) => format!("replace grant {}", describe_grant(grant)),
         Change::RemoveGrant(name) => format!("remove grant {name}"),
         Change::RevokeCertificate(certificate) => format!("revoke certificate {}", certificate.serial),
+        Change::RestrictCertificate(principal) => format!("restrict {principal} to its grants"),
         Change::TokenSecret(_) => "rotate token secret".to_owned(),
     }
 }

@@ -4,6 +4,7 @@
 //! [`keys`], a key pair or a JWT) into a principal with the rights of its grants. [`routes`] has the rule for each
 //! request path. The server's middleware combines the two into the [`Caller`] of a request, whose [`Scope`] lists the
 //! databases that it can access, and holds a [`permit`] that ends the call when the caller's rights change.
+//! [`widening`] finds the changes that would lift a policy.
 //!
 //! Nothing here reads a database: a [`RowPolicy`] is only data, which the query engine evaluates.
 
@@ -25,6 +26,7 @@ pub mod routes;
 mod scope;
 pub(crate) mod token_key;
 mod version;
+pub mod widening;
 
 #[cfg(feature = "listener")]
 pub(crate) use caller::missing_caller;

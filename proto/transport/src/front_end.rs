@@ -86,7 +86,7 @@ pub trait FrontEnd: Send + Sync + 'static {
     fn route(&self, head: &Head) -> Option<Result<&'static Route, Error>>;
 
     /// The credential in this protocol's own format. `None` selects the usual `authorization: Bearer` header. A client
-    /// certificate takes precedence over both.
+    /// certificate takes precedence over a signature, but not over a bearer credential.
     ///
     /// # Errors
     /// If the credential is malformed. The error is ignored on an open route, or with a client certificate.

@@ -77,7 +77,8 @@ class Annals:
     def tenant_key(self) -> str:
         self.db.transact(annalsdb.Edn(OF_TENANT))
         command = [os.environ["ANNALS"], "--profile", str(self.data / "profile.toml"), "access", "key", "create", "t3"]
-        command += ["--role=reader", "--claim=tenant=t3", "--read-policy=(doc/of-tenant? ?e ?claim/tenant)"]
+        command += ["--role=reader", "--database=*", "--claim=tenant=t3"]
+        command += ["--read-policy=(doc/of-tenant? ?e ?claim/tenant)"]
         return subprocess.check_output(command, text=True).strip()
 
     def fill(self, attributes: list[dict[str, Any]], names: list[str], rows: list[Any]) -> None:

@@ -22,7 +22,8 @@ async fn measure(report: &mut Report) -> Result<()> {
     let issuer = Issuer::new()?;
     let target = Target::start(None, &issuer.settings.each_ref().map(String::as_str)).await?;
     let client = target.node.client()?;
-    let reader = v1::Grant { role: v1::AccessRole::Reader.into(), ..Default::default() };
+    let reader =
+        v1::Grant { role: v1::AccessRole::Reader.into(), databases: vec!["*".into()], ..Default::default() };
     let users = v1::Grant { name: "users".into(), principal: "jwt:*".into(), ..reader.clone() };
     client.update_access(vec![Change::CreateGrant(users)]).await?;
     let key = Bearer::new(&client.create_access_key("shop", reader).await?)?;

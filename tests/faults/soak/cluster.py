@@ -37,7 +37,7 @@ class Cluster(Servers):
     def start(self) -> None:
         """Like `start_cluster`, but with each server on its own host."""
         self.annals("cert", "ca", "--cluster", "test")
-        self.annals("cert", "client", "admin")
+        self.annals("cert", "client", "admin", "--role", "admin")
         for name in NODES + PEERS:
             self.annals("cert", "node", name, "--host", self.network.address(name))
             (self.directory / f"{name}.toml").write_text(self._config(name))

@@ -1,20 +1,23 @@
 //! Changes of the access rules, and their enforcement on this member.
 //!
 //! The rules are compiled outside Raft's thread, because that is O(rules). They are confirmed only after they are
-//! installed, so a member that is still replaying its log rejects keys instead of accepting a revoked one.
+//! installed, so a member that is still replaying its log rejects clients instead of accepting a revoked one.
+
+pub(super) mod review;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::{AccessControl, check_change, guard_policy};
+use annals_transport::auth::{AccessControl, check_change};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use tokio::time::Instant;
 
-use super::GroupMember;
+use super::{GroupMember, result_of};
 use crate::engine::Engine;
 use crate::machine::{ACCESS_VERSION, ChangeAccess, Command, CommandResult, Refusal, Rules};
+use crate::raft::unknown_outcome;
 
 /// The maximum number of keys, grants and revoked certificates together.
 const MAX_RULES: u32 = 30_000;
@@ -23,7 +26,7 @@ const MAX_RULE_BYTES: u32 = 3 << 20;
 /// Room above these limits that only revocations can use.
 const RESERVED_RULES: u32 = 5_000;
 const RESERVED_BYTES: u32 = 512 << 10;
-/// Without contact to a majority for this long, the member rejects keys, JWTs and callers with a policy.
+/// Without contact to a majority for this long, the member rejects clients.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 /// The timeout for catching up with the log before the rules are read.
 const CATCH_UP: Duration = Duration::from_secs(5);
@@ -33,11 +36,13 @@ pub(super) struct Enforcement {
     control: AccessControl,
     /// The installed revision. Locked during an installation.
     revision: Mutex<Option<u64>>,
+    /// Held from the review of a change of the grants until its outcome is known.
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Default for Enforcement {
     fn default() -> Self {
-        Self { control: AccessControl::new(STALE_AFTER), revision: Mutex::default() }
+        Self { control: AccessControl::new(STALE_AFTER), revision: Mutex::default(), turn: Arc::default() }
     }
 }
 
@@ -74,12 +79,15 @@ impl<E: Engine> GroupMember<E> {
     }
 
     /// Applies all changes or none. They go directly to the log, so backpressure on transactions never rejects them.
+    /// `lift` names the grants whose policies they may lift.
     ///
     /// # Errors
-    /// `CLUSTER_VERSION`, `ACCESS_EXISTS`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; an invalid change, or too many rules.
+    /// `CLUSTER_VERSION`, `ACCESS_EXISTS`, `ACCESS_WIDENED`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; an invalid change, or too
+    /// many rules.
     pub async fn update_access(
         &self,
         changes: &[v1::AccessChange],
+        lift: &[String],
     ) -> Result<v1::UpdateAccessResponse, Error> {
         changes.iter().try_for_each(check_change)?;
         // A member of an earlier release would halt on the command.
@@ -88,22 +96,42 @@ impl<E: Engine> GroupMember<E> {
         {
             return Err(not_finalized());
         }
-        let (max_rules, max_bytes) = match changes.iter().any(grants_access) {
-            true => (MAX_RULES, MAX_RULE_BYTES),
-            false => (MAX_RULES + RESERVED_RULES, MAX_RULE_BYTES + RESERVED_BYTES),
-        };
-        let command =
-            Command::ChangeAccess(ChangeAccess { max_rules, max_bytes, changes: as_stored(changes) });
         let asked = Instant::now();
-        match self.command(&command).await? {
-            CommandResult::Rules { revision, changed } => {
+        let result = match changes.iter().any(review::is_needed) {
+            true => self.apply_reviewed(changes, lift).await?,
+            false => self.command(&command_of(changes.to_vec())).await?,
+        };
+        match result {
+            CommandResult::Rules { revision, mut changed } => {
                 self.confirm(asked);
+                // The review may have appended changes.
+                changed.truncate(changes.len());
                 Ok(v1::UpdateAccessResponse { revision, changed })
             }
             CommandResult::Refused(Refusal::RuleExists(at)) => Err(exists(&changes[at])),
             CommandResult::Refused(Refusal::TooManyRules) => Err(too_many()),
             _ => Err(not_finalized()),
         }
+    }
+
+    /// Applies `changes` to exactly the grants against which they were reviewed. The turn excludes the other requests
+    /// of this leader, and the term those of other leaders.
+    async fn apply_reviewed(
+        &self,
+        changes: &[v1::AccessChange],
+        lift: &[String],
+    ) -> Result<CommandResult, Error> {
+        let turn = Arc::clone(&self.enforcement.turn).lock_owned().await;
+        let term = self.term_as_leader()?;
+        let rules = self.current_rules().await?;
+        let reviewed = review::review(&rules, changes, lift, |name| self.committed().named(name).is_some())?;
+        let outcome = self.parts().raft.propose(command_of(reviewed).encode(), term).await;
+        // The entry can still commit after the caller has stopped waiting.
+        let outcome = tokio::spawn(async move {
+            let _turn = turn;
+            outcome.await
+        });
+        outcome.await.map_or_else(|_| Err(unknown_outcome()), result_of)
     }
 }
 
@@ -121,14 +149,12 @@ pub(crate) async fn enforce<E: Engine>(group: GroupMember<E>) {
     }
 }
 
-fn as_stored(changes: &[v1::AccessChange]) -> Vec<v1::AccessChange> {
-    let mut stored = changes.to_vec();
-    for change in &mut stored {
-        if let Some(Change::CreateGrant(grant) | Change::ReplaceGrant(grant)) = &mut change.change {
-            guard_policy(grant);
-        }
-    }
-    stored
+fn command_of(changes: Vec<v1::AccessChange>) -> Command {
+    let (max_rules, max_bytes) = match changes.iter().any(grants_access) {
+        true => (MAX_RULES, MAX_RULE_BYTES),
+        false => (MAX_RULES + RESERVED_RULES, MAX_RULE_BYTES + RESERVED_BYTES),
+    };
+    Command::ChangeAccess(ChangeAccess { max_rules, max_bytes, changes })
 }
 
 fn grants_access(change: &v1::AccessChange) -> bool {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
+use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
 use annals_store::internal::is_self_contained;
 use annals_wire::db::not_found;
@@ -11,7 +12,8 @@ use annals_wire::db::not_found;
 use super::adoption::adopt;
 use super::index_job::{MAX_JOBS, build};
 use super::repair::copy_novelty;
-use crate::engine::{Engine, Restored};
+use crate::engine::{Engine, Restored, SegmentStore};
+use crate::group::new_databases::CopySource;
 use crate::group::{GroupMember, blocking, check_name};
 use crate::machine::{Command, CommandResult, Refusal, RestoreDb, RootHash};
 use crate::raft::unknown_outcome;
@@ -75,14 +77,17 @@ impl<E: Engine> GroupMember<E> {
     }
 
     /// Creates the database `name` from a root whose segments the cluster has. Idempotent for the same incarnation.
+    /// `source_name` is the name of the root's database in a backup.
     ///
     /// # Errors
-    /// `DB_NAME`, `DB_EXISTS`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; `SEGMENT_UNAVAILABLE` if a segment is missing.
+    /// `DB_NAME`, `DB_EXISTS`, `ACCESS_WIDENED`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; `SEGMENT_UNAVAILABLE` if a segment
+    /// is missing.
     pub async fn restore(
         &self,
         name: &str,
         root: RootHash,
         incarnation: Incarnation,
+        source_name: Option<String>,
     ) -> Result<Arc<DatabaseSlot<E>>, Error> {
         check_name(name)?;
         // A root that is written but not published keeps its segments for a day. So a restore waits for another one of the
@@ -91,7 +96,7 @@ impl<E: Engine> GroupMember<E> {
         let (group, name) = (self.clone(), name.to_owned());
         let restore = tokio::spawn(async move {
             let _turn = turn;
-            group.restore_alone(&name, root, incarnation).await
+            group.restore_alone(&name, root, incarnation, source_name.as_deref()).await
         });
         restore.await.unwrap_or_else(|_| Err(unknown_outcome()))
     }
@@ -101,6 +106,7 @@ impl<E: Engine> GroupMember<E> {
         name: &str,
         root: RootHash,
         incarnation: Incarnation,
+        source_name: Option<&str>,
     ) -> Result<Arc<DatabaseSlot<E>>, Error> {
         let exists = || {
             let hint = "delete the existing database first, or choose another name";
@@ -120,7 +126,11 @@ impl<E: Engine> GroupMember<E> {
         }
         let store = self.store().clone();
         let restored = blocking(self, move || store.restore_root(incarnation, &root)).await?;
+        let store = self.store().clone();
+        let source = blocking(self, move || incarnation_in(&*store, root)).await?;
         let Restored { root, options, next_counter, last_instant } = restored;
+        let checked = self.check_copy(CopySource { incarnation: source, name: source_name }, name).await;
+        checked.inspect_err(|_| self.store().release_roots(&[root.hash]))?;
         self.replicate_roots(&[root.hash], true).await?;
         let restore =
             RestoreDb { incarnation, name: name.to_owned(), options, root, next_counter, last_instant };
@@ -143,4 +153,13 @@ impl<E: Engine> GroupMember<E> {
         }
         slot
     }
+}
+
+/// The database that wrote `root`. Blocks.
+fn incarnation_in(store: &dyn SegmentStore, root: RootHash) -> Result<Option<Incarnation>, Error> {
+    let Some(store) = store.backing_store() else { return Ok(None) };
+    Ok(match store.port().get(&[Hash(root)])?.first().map(|segment| &**segment) {
+        Some(Segment::Root(build, _)) => Some(build.incarnation),
+        _ => None,
+    })
 }

@@ -16,7 +16,7 @@ use super::command::{
 };
 use super::history::{History, Timeline};
 use super::result::{CommandResult, Refusal, SectionResult};
-use super::rules::Rules;
+use super::rules::{Finalize, RESTRICTIONS_VERSION, Rules};
 use super::state::{Build, Database, Lineage, RootRef, State};
 use crate::encoding::Malformed;
 
@@ -138,8 +138,8 @@ pub(super) fn apply(
     match command {
         Command::OpenEpoch(_) => open_epoch(state, index, actions),
         Command::Batch { epoch, sections } => batch(state, *epoch, sections, actions),
-        Command::CreateDb(create) => create_db(state, create, actions),
-        Command::DropDb(incarnation) => drop_db(state, *incarnation, actions),
+        Command::CreateDb(create) => create_db(state, index, create, actions),
+        Command::DropDb(incarnation) => drop_db(state, index, *incarnation, actions),
         Command::BuildStart(start) => build_start(state, index, start),
         Command::BuildAbort(build) => {
             state.builds.remove(build);
@@ -148,12 +148,21 @@ pub(super) fn apply(
         Command::PublishRoot(publish) => publish_root(state, publish, actions),
         Command::RetireRoots(retire) => retire_roots(state, retire),
         Command::RestoreDb(load) if load.is_load() => load_db(state, load, actions),
-        Command::RestoreDb(restore) => restore_db(state, restore, actions),
-        Command::Finalize(finalize) => {
-            change_rules(state, actions, |rules| Ok(vec![rules.finalize(index, finalize)]))
-        }
+        Command::RestoreDb(restore) => restore_db(state, index, restore, actions),
+        Command::Finalize(command) => finalize(state, index, command, actions),
         Command::ChangeAccess(access) => change_rules(state, actions, |rules| rules.change(index, access)),
     }
+}
+
+fn finalize(state: &mut State, index: u64, command: &Finalize, actions: &mut Vec<Action>) -> CommandResult {
+    let has_recorded_deletions = state.rules.cluster_version() >= RESTRICTIONS_VERSION;
+    let result = change_rules(state, actions, |rules| Ok(vec![rules.finalize(index, command)]));
+    if !has_recorded_deletions {
+        let mut rules = Arc::clone(&state.rules);
+        rules.record_missing(index, |name| state.named(name).is_some());
+        state.rules = rules;
+    }
+    result
 }
 
 fn change_rules(
@@ -212,7 +221,7 @@ fn one_section(state: &mut State, section: &Section, actions: &mut Vec<Action>) 
     SectionResult::Applied(database.lineage)
 }
 
-fn create_db(state: &mut State, create: &CreateDb, actions: &mut Vec<Action>) -> CommandResult {
+fn create_db(state: &mut State, index: u64, create: &CreateDb, actions: &mut Vec<Action>) -> CommandResult {
     let database = Database {
         name: create.name.clone(),
         options: create.options,
@@ -222,10 +231,15 @@ fn create_db(state: &mut State, create: &CreateDb, actions: &mut Vec<Action>) ->
         last_instant: 0,
         roots: Vec::new(),
     };
-    insert(state, create.incarnation, database, actions)
+    insert(state, index, create.incarnation, database, actions)
 }
 
-fn restore_db(state: &mut State, restore: &RestoreDb, actions: &mut Vec<Action>) -> CommandResult {
+fn restore_db(
+    state: &mut State,
+    index: u64,
+    restore: &RestoreDb,
+    actions: &mut Vec<Action>,
+) -> CommandResult {
     let database = Database {
         name: restore.name.clone(),
         options: restore.options,
@@ -235,7 +249,7 @@ fn restore_db(state: &mut State, restore: &RestoreDb, actions: &mut Vec<Action>)
         last_instant: restore.last_instant,
         roots: vec![restore.root],
     };
-    insert(state, restore.incarnation, database, actions)
+    insert(state, index, restore.incarnation, database, actions)
 }
 
 /// Roots are numbered consecutively, so the number of the loaded root identifies its base.
@@ -258,6 +272,7 @@ fn load_db(state: &mut State, load: &RestoreDb, actions: &mut Vec<Action>) -> Co
 
 fn insert(
     state: &mut State,
+    index: u64,
     incarnation: Incarnation,
     database: Database,
     actions: &mut Vec<Action>,
@@ -268,14 +283,26 @@ fn insert(
     if state.databases.contains_key(&incarnation) {
         return CommandResult::Refused(Refusal::Exists(incarnation));
     }
+    // The leader has checked that the grants of a deleted database may apply to this one.
+    if state.rules.record_creation(index, &database.name) {
+        actions.push(Action::RulesChanged);
+    }
     state.insert(incarnation, database);
     actions.push(Action::Created(incarnation));
     CommandResult::Created(incarnation)
 }
 
-fn drop_db(state: &mut State, incarnation: Incarnation, actions: &mut Vec<Action>) -> CommandResult {
-    if state.remove(incarnation).is_none() {
+fn drop_db(
+    state: &mut State,
+    index: u64,
+    incarnation: Incarnation,
+    actions: &mut Vec<Action>,
+) -> CommandResult {
+    let Some(database) = state.remove(incarnation) else {
         return CommandResult::Refused(Refusal::NotFound);
+    };
+    if state.rules.record_deletion(index, &database.name, incarnation) {
+        actions.push(Action::RulesChanged);
     }
     state.builds.retain(|_, build| build.incarnation != incarnation);
     actions.push(Action::Dropped(incarnation));

@@ -3,6 +3,8 @@
 //! The rules are opaque here, except for their names. The leader validates a change before it proposes it, and the
 //! command carries its own limits, so that a release with other checks or limits still applies it in the same way.
 
+mod deletions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -31,6 +33,8 @@ pub(crate) const LOAD_VERSION: u32 = 4;
 pub(crate) const RECOVERY_VERSION: u32 = 5;
 /// The first cluster version whose roots may have several levels of client ids.
 pub(crate) const ID_LEVELS_VERSION: u32 = 5;
+/// The first cluster version whose rules record restricted certificates, and the deleted databases of grants.
+pub(crate) const RESTRICTIONS_VERSION: u32 = 6;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]
@@ -54,6 +58,7 @@ enum Kind {
     Key,
     Grant,
     Certificate,
+    Restriction,
 }
 
 #[derive(PartialEq)]
@@ -61,6 +66,8 @@ enum Rule {
     Key(v1::AccessKey),
     Grant(v1::Grant),
     Certificate(v1::RevokedCertificate),
+    /// The principal of a certificate that has only its grants.
+    Restriction(String),
 }
 
 /// The previous content of each name that a command has changed, oldest first.
@@ -117,10 +124,26 @@ impl Rules {
         self.cluster_version
     }
 
-    /// Whether there is no key, grant or revoked certificate.
+    /// Whether there is no key, no grant, and no revoked or restricted certificate.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
+    }
+
+    /// The grants, in the order of their names.
+    pub(crate) fn grants(&self) -> impl Iterator<Item = &v1::Grant> {
+        self.by_name.values().filter_map(|rule| match &**rule {
+            Rule::Grant(grant) => Some(grant),
+            _ => None,
+        })
+    }
+
+    /// The grant called `name`.
+    pub(crate) fn grant(&self, name: &str) -> Option<&v1::Grant> {
+        match &**self.by_name.get(&(Kind::Grant, name.into()))? {
+            Rule::Grant(grant) => Some(grant),
+            _ => None,
+        }
     }
 
     /// The identity of the cluster in a shared store. Unrelated clusters can have the same `cluster_id`, but only copies
@@ -132,9 +155,13 @@ impl Rules {
         })
     }
 
-    /// Converts to the message for clients, which has only the rules and the version. O(rules).
+    /// Converts to the message for clients, which has no secret. O(rules).
     pub(crate) fn to_listing(&self) -> v1::AccessRules {
-        v1::AccessRules { token_secret: Bytes::new(), store_owner: Bytes::new(), ..self.to_wire() }
+        let store_owner = match self.token_secret.is_empty() {
+            true => Bytes::new(),
+            false => Bytes::copy_from_slice(&self.store_owner().to_be_bytes()),
+        };
+        v1::AccessRules { token_secret: Bytes::new(), store_owner, ..self.to_wire() }
     }
 
     /// Converts to the message, including the token secret. O(rules).
@@ -152,6 +179,7 @@ impl Rules {
                 Rule::Key(key) => message.keys.push(key.clone()),
                 Rule::Grant(grant) => message.grants.push(grant.clone()),
                 Rule::Certificate(revoked) => message.revoked_certificates.push(revoked.clone()),
+                Rule::Restriction(principal) => message.restricted_certificates.push(principal.clone()),
             }
         }
         message
@@ -169,7 +197,8 @@ impl Rules {
         let keys = message.keys.into_iter().map(Rule::Key);
         let grants = message.grants.into_iter().map(Rule::Grant);
         let certificates = message.revoked_certificates.into_iter().map(Rule::Certificate);
-        for rule in keys.chain(grants).chain(certificates) {
+        let restrictions = message.restricted_certificates.into_iter().map(Rule::Restriction);
+        for rule in keys.chain(grants).chain(certificates).chain(restrictions) {
             rules.set(rule.name(), Some(Arc::new(rule)));
         }
         Ok(rules)
@@ -234,6 +263,7 @@ impl Rules {
             Change::RevokeCertificate(revoked) => {
                 self.create(Rule::Certificate(revoked.clone()), undo).unwrap_or(false)
             }
+            Change::RestrictCertificate(principal) => self.put(Rule::Restriction(principal.clone()), undo),
             Change::TokenSecret(secret) => {
                 std::mem::replace(&mut self.token_secret, secret.clone()) != *secret
             }
@@ -299,6 +329,7 @@ impl Rule {
             Rule::Key(key) => (Kind::Key, key.name.as_str().into()),
             Rule::Grant(grant) => (Kind::Grant, grant.name.as_str().into()),
             Rule::Certificate(revoked) => (Kind::Certificate, revoked.serial.as_str().into()),
+            Rule::Restriction(principal) => (Kind::Restriction, principal.as_str().into()),
         }
     }
 
@@ -306,7 +337,7 @@ impl Rule {
         match self {
             Rule::Key(key) => Some(&key.principal),
             Rule::Grant(grant) => Some(&grant.principal),
-            Rule::Certificate(_) => None,
+            Rule::Certificate(_) | Rule::Restriction(_) => None,
         }
     }
 
@@ -315,6 +346,7 @@ impl Rule {
             Rule::Key(key) => key.encoded_len(),
             Rule::Grant(grant) => grant.encoded_len(),
             Rule::Certificate(revoked) => revoked.encoded_len(),
+            Rule::Restriction(principal) => principal.encoded_len(),
         }
     }
 }

@@ -49,7 +49,7 @@ impl<E: Engine> Watcher<E> {
                 readiness.report_fatal(fault.message().to_owned()).await;
                 return std::future::pending().await;
             }
-            let problem = self.problem();
+            let problem = self.problem().or_else(|| self.unconfirmed_rules());
             was_ready |= problem.is_none();
             if problem != logged && (was_ready || started.elapsed() > QUIET_STARTUP) {
                 match &problem {
@@ -104,6 +104,12 @@ impl<E: Engine> Watcher<E> {
                 problem
             }
         }
+    }
+
+    /// A member rejects clients until it knows that it has the latest revocations.
+    fn unconfirmed_rules(&self) -> Option<String> {
+        (!self.group.access().was_confirmed())
+            .then(|| "this member has not confirmed its access rules yet".to_owned())
     }
 
     fn follower(&mut self, votes: bool, leader: Option<NodeId>) -> Option<String> {

@@ -47,7 +47,7 @@ impl<E: Engine> AccessService for Service<E> {
         note_changes(&request.get_ref().changes);
         let origin = Origin::of(&request)?;
         let call = timed(request, |call| &mut call.timeout_ms);
-        let local = || self.group.update_access(&call.changes);
+        let local = || self.group.update_access(&call.changes, &call.lift);
         let remote = |channel, call| async { AccessServiceClient::new(channel).update_access(call).await };
         let response = origin.serve(&self.group, &call, call.timeout_ms, local, remote).await?;
         note_effects(response.get_ref());

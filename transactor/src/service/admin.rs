@@ -280,7 +280,8 @@ impl<E: Engine> AdminService for Service<E> {
         let incarnation = incarnation.unwrap_or_else(|| Incarnation(uuid::Uuid::now_v7().as_u128()));
         call.incarnation = incarnation_to_wire(incarnation);
         let local = || async {
-            let slot = self.group.restore(&call.name, root, incarnation).await?;
+            let source_name = Some(call.source_name.clone()).filter(|name| !name.is_empty());
+            let slot = self.group.restore(&call.name, root, incarnation, source_name).await?;
             Ok(v1::RestoreDatabaseResponse { database: Some(slot.info()) })
         };
         let remote = |channel, call| async { AdminServiceClient::new(channel).restore_database(call).await };

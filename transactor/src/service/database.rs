@@ -33,10 +33,12 @@ impl<E: Engine> Service<E> {
 
     async fn create(
         &self,
+        caller: &Caller,
         call: &v1::CreateDatabaseRequest,
         options: Options,
         incarnation: Incarnation,
     ) -> Result<v1::CreateDatabaseResponse, Error> {
+        self.group.check_creation(&call.name, caller).await?;
         match self.group.create(&call.name, options, incarnation).await {
             Ok(slot) => Ok(v1::CreateDatabaseResponse { database: Some(slot.info()), created: true }),
             Err(error) if error.code() == Code::DbExists && call.if_not_exists => {
@@ -90,7 +92,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         check_name(&call.name).map_err(|error| to_status(&error))?;
         // Generated once per request, so that a retry recognizes the database that it created.
         let incarnation = self_contained(Incarnation(uuid::Uuid::now_v7().as_u128()));
-        let local = || self.create(&call, options, incarnation);
+        let local = || self.create(&origin.caller, &call, options, incarnation);
         let remote =
             |channel, call| async { DatabaseServiceClient::new(channel).create_database(call).await };
         origin.serve(&self.group, &call, call.timeout_ms, local, remote).await

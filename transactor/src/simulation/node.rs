@@ -172,7 +172,7 @@ impl Node {
 
     /// Changes the access rules, as the access service does where this member leads.
     pub(super) async fn update_access(&self, changes: &[v1::AccessChange]) -> Result<(), Error> {
-        self.group.update_access(changes).await.map(drop)
+        self.group.update_access(changes, &[]).await.map(drop)
     }
 
     /// The newest state that includes everything acknowledged before the call: its t and its sum.

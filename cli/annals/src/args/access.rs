@@ -8,6 +8,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::{Format, StatusFormat};
 use crate::point::expiry;
 
+/// The roles for which `--database` is required.
+pub(super) const NEEDS_DATABASES: [(&str, &str); 2] = [("role", "reader"), ("role", "writer")];
+
 #[derive(Subcommand)]
 pub enum AccessCommand {
     /// Create, list and revoke access keys
@@ -43,6 +46,9 @@ pub enum AccessCommand {
     Import {
         /// The output of 'annals access export', or '-' for standard input
         file: PathBuf,
+        /// Permit giving access that the policy of this grant withholds; may be repeated
+        #[arg(long, value_name = "GRANT")]
+        lift: Vec<String>,
     },
     /// Replace the secret that seals resume tokens, which invalidates all of them
     RotateTokenSecret,
@@ -86,8 +92,10 @@ pub struct KeyArguments {
 /// The databases and the policy of a grant.
 #[derive(Args)]
 pub struct RightsArguments {
-    /// A database, or a prefix that ends with '*'; may be repeated [default: all databases]
-    #[arg(long, value_name = "NAME")]
+    /// A database, a prefix that ends with '*', or '*' for all; may be repeated. A reader or a writer needs it
+    ///
+    /// An admin without it has all databases, and also manages the cluster.
+    #[arg(long, value_name = "NAME", required_if_eq_any = NEEDS_DATABASES)]
     pub database: Vec<String>,
     /// Permit reading only the facts that satisfy this call of a stored predicate
     ///
@@ -117,6 +125,15 @@ pub enum GrantCommand {
     Create(GrantArguments),
     /// List the grants
     List(ListArguments),
+    /// Let grants of a deleted database apply to the next database of that name
+    Confirm {
+        /// The names of the grants
+        #[arg(value_name = "GRANT", required = true)]
+        names: Vec<String>,
+        /// The name of the deleted database
+        #[arg(long, value_name = "NAME")]
+        database: String,
+    },
     /// Remove a grant
     Remove {
         /// The name of the grant
@@ -147,6 +164,9 @@ pub struct GrantArguments {
     /// Replace the grant with this name, if there is one
     #[arg(long)]
     pub replace: bool,
+    /// Permit giving access that the policy or the conditions of this grant withhold; may be repeated
+    #[arg(long, value_name = "GRANT")]
+    pub lift: Vec<String>,
 }
 
 #[derive(Subcommand)]

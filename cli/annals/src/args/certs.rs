@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::access::NEEDS_DATABASES;
+
 #[derive(Subcommand)]
 pub enum CertCommand {
     /// Create a certificate authority (ca.pem and ca.key)
@@ -33,10 +35,10 @@ pub enum CertCommand {
         name: String,
         /// The role: a reader can read, a writer can also write, and an admin can also create and delete databases and
         /// manage the cluster; with none, the client has only its grants
-        #[arg(long, value_enum, default_value = "admin")]
+        #[arg(long, value_enum)]
         role: ClientRole,
-        /// Restrict access to this database; may be repeated [default: all databases]
-        #[arg(long, value_name = "NAME", num_args = 1..)]
+        /// A database that the role applies to, or '*' for all; may be repeated. A reader or a writer needs it
+        #[arg(long, value_name = "NAME", num_args = 1.., required_if_eq_any = NEEDS_DATABASES)]
         database: Vec<String>,
         #[command(flatten)]
         validity: CertValidity,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_client::internal::restore_at_once;
+use annals_client::internal::restore_from_backup;
 use annals_client::{Client, Code, Error};
 use annals_db::build::replay::Replay;
 use annals_db::internal::build_replayed;
@@ -51,12 +51,13 @@ pub async fn run(
     t: Option<T>,
     reporter: &Reporter,
 ) -> Result<Restored, Error> {
+    let source = database.name.clone();
     let Staged { scratch, root, directory: _directory, .. } = stage(store, database, t).await?;
     let transfer = reporter.start_transfer();
     let (port, count) = (scratch.port(), transfer.counter());
     let all = blocking(move || reachable(&*port, root)).await?;
     let read = Arc::new(move |hashes: &[Hash]| stored_anywhere(&scratch, hashes));
-    let restore = || restore_at_once(client, name, root.0.to_vec().into(), INDEX_TIMEOUT);
+    let restore = || restore_from_backup(client, name, &source, root.0.to_vec().into(), INDEX_TIMEOUT);
     let info = upload_and_publish(client, &Segments { all: &all, read, on_sent: &count }, restore).await?;
     let bytes = transfer.finish();
     Ok(Restored { t: info.t, bytes })

@@ -6,7 +6,6 @@ mod grants;
 mod keys;
 mod listing;
 mod transfer;
-pub mod widening;
 
 use std::process::ExitCode;
 
@@ -22,7 +21,7 @@ use crate::commands::Outcome;
 use crate::output::note;
 
 #[cfg(feature = "dev")]
-pub use transfer::{import, save};
+pub use transfer::{BATCH_BYTES, import, import_text, is_empty, save, to_json};
 
 pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
     match command {
@@ -34,6 +33,7 @@ pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
         AccessCommand::Grant { command } => match command {
             GrantCommand::Create(arguments) => grants::create(client, arguments).await?,
             GrantCommand::List(list) => listing::grants(&client.list_access().await?, list.format)?,
+            GrantCommand::Confirm { names, database } => grants::confirm(client, &names, &database).await?,
             GrantCommand::Remove { name } => grants::remove(client, &name).await?,
         },
         AccessCommand::Cert { command } => match command {
@@ -47,7 +47,7 @@ pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
         AccessCommand::Whoami { format } => explain::whoami(client, format).await?,
         AccessCommand::Check(arguments) => explain::check(client, arguments).await?,
         AccessCommand::Export => transfer::export(client).await?,
-        AccessCommand::Import { file } => transfer::import(client, &file).await?,
+        AccessCommand::Import { file, lift } => transfer::import_lifting(client, &file, lift).await?,
         AccessCommand::RotateTokenSecret => {
             update(client, vec![Change::TokenSecret(random_secret().to_vec().into())]).await?;
             note("replaced the secret; earlier resume tokens are no longer valid");
@@ -56,33 +56,16 @@ pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Applies `changes`, warns of the restrictions that they lift, and returns how many had an effect.
+/// Applies `changes`, and returns how many had an effect.
 async fn update(client: &Client, changes: Vec<Change>) -> Result<usize, Error> {
+    update_lifting(client, changes, &[]).await
+}
+
+/// Like [`update`], but permits lifting the policies of the grants in `lift`.
+async fn update_lifting(client: &Client, changes: Vec<Change>, lift: &[String]) -> Result<usize, Error> {
     changes.iter().try_for_each(validate)?;
-    let warnings = widening::warnings(&client.list_access().await?.grants, &changes);
-    let response = client.update_access(changes).await?;
-    warn(&warnings);
+    let response = client.update_access_lifting(changes, lift).await?;
     Ok(response.changed.into_iter().filter(|changed| *changed).count())
-}
-
-fn warn(warnings: &[String]) {
-    warnings.iter().for_each(|warning| note(format_args!("warning: {warning}")));
-}
-
-/// Warns that the grants of a deleted database also apply to the next one of its name.
-pub async fn warn_of_remaining_grants(client: &Client, database: &str) {
-    // The admin of one database cannot list grants.
-    let Ok(Ok(rules)) = tokio::time::timeout(grants::LOOKUP_TIMEOUT, client.list_access()).await else {
-        return;
-    };
-    let names = widening::naming(&rules.grants, database);
-    if !names.is_empty() {
-        note(format_args!(
-            "warning: these grants remain, and apply to any new database named {database}: {}; remove them with \
-             'annals access grant remove'",
-            names.join(", ")
-        ));
-    }
 }
 
 fn validate(change: &Change) -> Result<(), Error> {

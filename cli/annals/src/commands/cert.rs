@@ -27,7 +27,8 @@ pub fn run(command: CertCommand) -> Outcome {
         CertCommand::Client { name, role, database, validity, directory } => {
             let authority = Authority::open(&directory.dir)?.lasting(duration_of(&validity));
             let identity = Identity::client(authority.cluster(), &name, role_of(role).as_slice())?;
-            let identity = identity.limited_to(&database)?;
+            let covers_all = database.iter().any(|name| name == "*");
+            let identity = if covers_all { identity } else { identity.limited_to(&database)? };
             announce(
                 &authority.issue(&identity, &[], &directory.dir, &format!("client-{name}"))?,
                 &validity,

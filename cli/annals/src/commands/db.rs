@@ -8,7 +8,7 @@ use annals_client::{Client, Code, Edn, Error};
 use annals_wire::v1;
 
 use crate::args::{DbCommand, Flexibility};
-use crate::commands::{Outcome, access, activity, entity, from_group_or_peers, is_standalone, read};
+use crate::commands::{Outcome, activity, entity, from_group_or_peers, is_standalone, read};
 use crate::output::{line, note, print};
 
 /// How long the members may take to check every segment of a deleted database.
@@ -48,7 +48,6 @@ pub async fn run(client: &Client, target: &[(&str, String)], command: DbCommand)
             let deleted = delete_database(client, &name).await?;
             if !is_standalone(target) {
                 recovery_notes(&name, deleted, target).into_iter().for_each(note);
-                access::warn_of_remaining_grants(client, &name).await;
             }
         }
         DbCommand::Undelete { .. } if is_standalone(target) => {

@@ -12,10 +12,10 @@ use annals_edn::internal::counted;
 use annals_edn::render::render;
 use annals_edn::{Code, Error, Kind};
 use annals_files::{Choices, Format, Plan, Schema, precision};
+use annals_transport::auth::widening::covers;
 use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;
-use crate::commands::access::widening::covers;
 use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
 use crate::failure::prefixed;
@@ -228,12 +228,10 @@ fn plan(
     Ok(plan)
 }
 
-/// True if a row-level policy restricts what the caller reads in `database`. A grant without one lifts it, but the role
-/// of a certificate, which is listed without a name, does not.
+/// True if a row-level policy restricts what the caller reads in `database`. A grant without one lifts it.
 pub async fn has_policy(client: &Client, database: &str) -> bool {
-    let grants = client.who_am_i().await.map(|caller| caller.grants).unwrap_or_default();
-    let grants: Vec<_> =
-        grants.iter().filter(|grant| covers(grant, database) && !grant.name.is_empty()).collect();
+    let mut grants = client.who_am_i().await.map(|caller| caller.grants).unwrap_or_default();
+    grants.retain(|grant| covers(grant, database));
     !grants.is_empty() && grants.iter().all(|grant| grant.policy.is_some())
 }
 

@@ -37,7 +37,7 @@ await db.transact([
   { "list/name": "work", "list/member": ["bob"] },
 ]);
 await db.transact([{ "todo/title": "report", "todo/list": lookup("list/name", "work") }]);
-const policy = ["--read-policy", "(app/read? ?e ?claim/sub)"];
+const policy = ["--database", "*", "--read-policy", "(app/read? ?e ?claim/sub)"];
 await server.annals("access", "grant", "create", "users", "--principal", "jwt:*", "--role", "writer", ...policy);
 
 const site = await servePage("dist");

@@ -40,7 +40,13 @@ cert-manager, and as DNS names under annals.internal, for Helm, which cannot wri
 {{- end }}
 {{- $clients := list (dict "identity" "admin" "name" "admin" "role" "admin") }}
 {{- range .Values.clients }}
-{{- $clients = append $clients (dict "identity" (printf "client-%s" .name) "name" .name "role" (.role | default "reader") "databases" .databases) }}
+{{- if not .role }}
+{{- fail (printf "clients: %s needs a role: reader, writer or admin" .name) }}
+{{- else if and (ne .role "admin") (not .databases) }}
+{{- fail (printf "clients: the %s %s needs databases; [\"*\"] stands for all" .role .name) }}
+{{- end }}
+{{- $databases := has "*" (.databases | default list) | ternary list .databases }}
+{{- $clients = append $clients (dict "identity" (printf "client-%s" .name) "name" .name "role" .role "databases" $databases) }}
 {{- end }}
 {{- range $clients }}
 {{- $limit := "" }}

@@ -187,6 +187,9 @@ impl Caller {
             (None, false) => Some(AccessControl::default().forwarded(&self.principal, forwarded)?),
         };
         let caller = principal.map_or_else(|| Ok(self.clone()), |principal| self.replaced_by(principal))?;
+        if let Some(access) = &self.access {
+            access.check_confirmed(&caller.principal, false)?;
+        }
         Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..caller })
     }
 

@@ -52,6 +52,10 @@ fn check_fields(change: &v1::AccessChange) -> Result<(), Error> {
         Some(Change::RevokeKey(name)) => check_name("key", name).map_err(as_argument),
         Some(Change::RemoveGrant(name)) => check_word("grant name", name),
         Some(Change::RevokeCertificate(certificate)) => check_revocation(certificate),
+        Some(Change::RestrictCertificate(principal)) => {
+            require(principal.starts_with("cert:"), "a restricted certificate must be given as cert:NAME")?;
+            check_principal(principal)
+        }
         Some(Change::TokenSecret(secret)) => {
             require(secret.len() == 32, "the token secret must have 32 bytes")
         }
@@ -100,8 +104,7 @@ fn check_grant(grant: &v1::Grant) -> Result<(), Error> {
     )?;
     check_claims(&grant.when)?;
     let role = Role::of(grant.role()).ok_or_else(|| invalid("the role must be reader, writer or admin"))?;
-    check_count("databases", grant.databases.len(), MAX_LISTED)?;
-    grant.databases.iter().try_for_each(|pattern| check_pattern(pattern))?;
+    check_databases(grant, role)?;
     match &grant.policy {
         Some(_) if role == Role::Admin => {
             Err(invalid("a grant of the role admin cannot have a policy")
@@ -110,6 +113,20 @@ fn check_grant(grant: &v1::Grant) -> Result<(), Error> {
         Some(policy) => check_policy(policy),
         None => Ok(()),
     }
+}
+
+fn check_databases(grant: &v1::Grant, role: Role) -> Result<(), Error> {
+    if grant.databases.is_empty() && role != Role::Admin {
+        return Err(invalid(format!("a grant of the role {} must name its databases", role.as_str()))
+            .hint("list them with --database, or in the field databases; '*' stands for all databases"));
+    }
+    check_count("databases", grant.databases.len(), MAX_LISTED)?;
+    grant.databases.iter().try_for_each(|pattern| check_pattern(pattern))?;
+    check_count("deleted databases", grant.deleted_databases.len(), grant.databases.len())?;
+    grant.deleted_databases.iter().try_for_each(|v1::FormerDatabase { name, incarnation }| {
+        require(grant.databases.contains(name), "a deleted database must be one that the grant names")?;
+        require(matches!(incarnation.len(), 0 | 16), "an incarnation must have 16 bytes")
+    })
 }
 
 /// Checks that grants can name `principal`.
@@ -145,8 +162,9 @@ fn check_claims(claims: &[v1::Claim]) -> Result<(), Error> {
 
 fn check_policy(policy: &v1::Policy) -> Result<(), Error> {
     if policy.read.is_empty() {
-        return Err(invalid("a policy needs a read predicate")
-            .hint("to let the principal read everything, also give it a reader grant without a policy"));
+        return Err(invalid("a policy needs a read predicate").hint(
+            "to let the principal read everything, also give it a reader grant without a policy, with --lift",
+        ));
     }
     check_predicate("read", &policy.read)?;
     if !policy.write.is_empty() {

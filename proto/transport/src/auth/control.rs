@@ -10,8 +10,8 @@ mod rules;
 mod verifiers;
 
 use std::pin::Pin;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -26,7 +26,7 @@ use super::principal::{Credential, Fingerprint, Principal, Source};
 use super::scope::role_missing;
 use super::version::RULES_VERSION;
 use super::{changes, forwarding, issuer, keys};
-use crate::context::note_caller;
+use crate::context::{note, note_caller};
 use cache::Cache;
 use pairs::Pairs;
 use rules::Rules;
@@ -52,8 +52,6 @@ struct Shared {
     created: Instant,
     /// When the rules become stale, in microseconds since `created`.
     stale_at_us: AtomicU64,
-    /// Set when a caller is rejected because the rules are stale.
-    needs_confirmation: AtomicBool,
 }
 
 /// The contents of a valid JWT.
@@ -115,7 +113,7 @@ impl std::fmt::Debug for AccessControl {
 
 impl AccessControl {
     /// Rules that are stale until the first [`confirm`](AccessControl::confirm), and `stale_after` after the latest.
-    /// While they are stale, keys, JWTs and callers with a policy are rejected.
+    /// While they are stale, clients are rejected, except on the routes for recovery.
     #[must_use]
     pub fn new(stale_after: Duration) -> Self {
         Self(Arc::new(Shared {
@@ -128,7 +126,6 @@ impl AccessControl {
             stale_after,
             created: Instant::now(),
             stale_at_us: AtomicU64::new(0),
-            needs_confirmation: AtomicBool::new(false),
         }))
     }
 
@@ -149,10 +146,10 @@ impl AccessControl {
         stale_at_us.fetch_max(stale_at.map_or(u64::MAX, microseconds), Relaxed);
     }
 
-    /// Whether stale rules have rejected a caller since the last call. An idle process confirms its rules only then.
+    /// Whether the rules have ever been confirmed.
     #[must_use]
-    pub fn take_confirmation_request(&self) -> bool {
-        self.0.needs_confirmation.swap(false, Relaxed)
+    pub fn was_confirmed(&self) -> bool {
+        self.0.stale_at_us.load(Relaxed) != 0
     }
 
     /// The finalized cluster version.
@@ -315,7 +312,7 @@ impl AccessControl {
             Credential::Certificate { .. } | Credential::Token { .. } => self.renew_grants(principal)?,
         };
         let current = renewed.as_ref().unwrap_or(principal);
-        if current.has_policy() || matches!(current.credential, Credential::Token { .. }) {
+        if matches!(current.credential, Credential::Token { .. }) {
             self.check_fresh()?;
         }
         check_expiry(current)?;
@@ -381,9 +378,19 @@ impl AccessControl {
             .with(REASON, "stale"))
     }
 
-    /// Fails if this process still waits for its first rules, and so knows of no revocation.
-    pub(super) fn check_received(&self) -> Result<(), Error> {
-        if self.0.rules.load().edition == 0 { self.check_fresh() } else { Ok(()) }
+    /// Fails if `principal` is a client and the rules are stale, because it may have been revoked or restricted since.
+    /// If the request `is_for_recovery`, the certificate of an admin is accepted, and the request is audited.
+    pub(super) fn check_confirmed(&self, principal: &Principal, is_for_recovery: bool) -> Result<(), Error> {
+        if principal.has(Role::Node) || principal.is_anonymous() {
+            return Ok(());
+        }
+        match self.check_fresh() {
+            Err(_) if is_for_recovery && principal.is_admin_certificate() => {
+                note(|noted| noted.has_stale_rules = true);
+                Ok(())
+            }
+            checked => checked,
+        }
     }
 
     fn check_rules_active(&self, credentials: &str) -> Result<(), Error> {
@@ -400,11 +407,13 @@ impl AccessControl {
         if stale_at_us == u64::MAX || microseconds(self.0.created.elapsed()) < stale_at_us {
             return Ok(());
         }
-        self.0.needs_confirmation.store(true, Relaxed);
         let message =
             "this server has no recent contact with the cluster, so it cannot confirm the caller's rights";
         Err(Error::new(Code::AccessStale, message)
-            .hint("retry on another server, and check that the transactors are reachable")
+            .hint(
+                "retry on another server, and check that the transactors are reachable; to keep reading for \
+                 longer in an outage, raise auth.stale_after_ms on the peer servers",
+            )
             .with(REASON, "stale")
             .with(RECONNECT, true))
     }

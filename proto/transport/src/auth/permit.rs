@@ -2,7 +2,7 @@
 //!
 //! A call runs with the rights that it started with, so it must end when they change. The middleware checks its permit
 //! whenever it polls the call, and every [`CHECK_INTERVAL`] while the call waits. Nothing is registered anywhere, and a
-//! check under unchanged rules is a comparison, plus reading the clock for a credential that expires or can go stale.
+//! check under unchanged rules is a comparison, plus reading the clock for a client.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,6 +31,7 @@ pub(crate) struct Permit {
     /// The latest cluster version that the sender supports, if it is a node.
     node_version: Option<u32>,
     can_change: bool,
+    is_for_recovery: bool,
     has_grace: bool,
     /// When a check first failed.
     lapsed: Option<Instant>,
@@ -53,9 +54,8 @@ impl Permit {
             Some(principal) => (principal, Some(sender)),
             None => (sender, None),
         };
-        if route.concerns_rules() && principal.is_certificate() && !principal.has(Role::Node) {
-            access.check_received()?;
-        }
+        let is_for_recovery = route.is_for_recovery();
+        access.check_confirmed(&principal, is_for_recovery)?;
         let mut caller = Caller::authorize(principal, route)?;
         caller.access = Some(access.clone());
         Ok(Self {
@@ -63,6 +63,7 @@ impl Permit {
             forwarder,
             node_version,
             can_change: route.can_change(),
+            is_for_recovery,
             has_grace: route.path == UPDATE_ACCESS_PATH,
             lapsed: None,
         })
@@ -71,7 +72,7 @@ impl Permit {
     /// Authorizes the same principal for `route`, in place of the route of this permit.
     pub(crate) fn rerouted(&self, route: &Route) -> Result<Self, Error> {
         let caller = self.caller.on_route(route)?;
-        Ok(Self { caller, can_change: route.can_change(), ..self.clone() })
+        Ok(Self { caller, can_change: route.can_change(), is_for_recovery: false, ..self.clone() })
     }
 
     /// Authorizes the same principal for a further call, which is the current request.
@@ -112,6 +113,7 @@ impl Permit {
     fn renew(&mut self) -> Result<(), Error> {
         let Some(access) = &self.caller.access else { return Ok(()) };
         check_version(access, self.node_version)?;
+        access.check_confirmed(&self.caller.principal, self.is_for_recovery)?;
         if let Some(forwarder) = &mut self.forwarder
             && let Some(renewed) = access.renew(forwarder)?
         {

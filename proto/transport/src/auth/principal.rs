@@ -157,13 +157,19 @@ impl Principal {
         let client = || identities.iter().find_map(Identity::client_name).map(|name| format!("cert:{name}"));
         // No grant can name this id.
         let id = node.or_else(client).unwrap_or_else(|| "cert:?".to_owned());
-        let built_in =
-            |identity: &Identity| Some(Grant::built_in(&id, identity.role()?, identity.databases()));
-        let grants = identities.iter().filter_map(built_in).collect();
         let name =
             identities.first().map_or_else(|| "a certificate without names".to_owned(), ToString::to_string);
         let principal = Self::with_id(&id, Credential::Certificate { serial: None }, Claims::default());
-        Self { name, identities, ..principal.with_built_in(grants) }
+        let principal = Self { name, identities, ..principal };
+        let grants = principal.certificate_roles().collect();
+        principal.with_built_in(grants)
+    }
+
+    /// The roles that are written in its certificate, as grants.
+    pub(super) fn certificate_roles(&self) -> impl Iterator<Item = Arc<Grant>> {
+        let built_in =
+            |identity: &Identity| Some(Grant::built_in(&self.id, identity.role()?, identity.databases()));
+        self.identities.iter().filter_map(built_in)
     }
 
     /// A principal that has no rights yet.
@@ -225,6 +231,11 @@ impl Principal {
     #[must_use]
     pub fn is_certificate(&self) -> bool {
         matches!(self.credential, Credential::Certificate { .. })
+    }
+
+    /// Whether it is a client with the certificate of an admin of the cluster.
+    pub(super) fn is_admin_certificate(&self) -> bool {
+        self.is_certificate() && self.rights.role_everywhere == Some(Role::Admin)
     }
 
     /// Whether it is the caller without a credential.
@@ -293,7 +304,7 @@ impl Principal {
     #[must_use]
     pub fn explain(&self, database: &str) -> (Option<Role>, Vec<v1::Grant>, Vec<String>) {
         let (grants, mut notes) = self.rights.explain(database);
-        if self.is_certificate() && grants.iter().all(|grant| grant.policy.is_none()) {
+        if self.is_certificate() && !self.rights.is_restricted {
             notes.push(
                 "the role in the certificate also applies, but only the certificate states it".to_owned(),
             );

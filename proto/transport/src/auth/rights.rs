@@ -1,7 +1,6 @@
 //! The rights of one principal: the union of its grants, indexed by database.
 //!
-//! The role of a certificate or a key pair is a *built-in* grant. It does not apply to a database that a grant with a
-//! policy covers, so that a policy can restrict a certificate that has already been issued.
+//! The role of a certificate or a key pair is a *built-in* grant.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use annals_wire::v1;
 use super::claims::{self, Claims, parse_claims};
 use super::identity::Role;
 use super::policy_text::unguard_policy;
+use super::widening::covers;
 
 /// The maximum number of grants that an explanation gives a reason for.
 const MAX_NOTES: usize = 32;
@@ -32,7 +32,6 @@ pub struct RowPolicy {
 pub(super) struct Grant {
     pub(super) record: v1::Grant,
     role: Option<Role>,
-    is_built_in: bool,
     when: Option<Claims>,
     read: Option<Edn>,
     write: Option<Edn>,
@@ -52,6 +51,8 @@ pub(super) struct Rights {
     /// The highest role for all databases and the cluster.
     pub(super) role_everywhere: Option<Role>,
     pub(super) has_policy: bool,
+    /// The principal has or had a policy, so the role in its certificate does not apply.
+    pub(super) is_restricted: bool,
     /// The principal's grants whose conditions its claims do not meet. Set only for an explanation.
     pub(super) unmet: Vec<Arc<Grant>>,
 }
@@ -60,12 +61,13 @@ impl Grant {
     pub(super) fn parse(record: &v1::Grant) -> Self {
         let mut record = record.clone();
         unguard_policy(&mut record);
+        // They change no right, so a deletion must not end the open calls of the principal.
+        record.deleted_databases.clear();
         let predicate = |text: &str| read_one(text).ok().map(Edn::without_spans);
         let policy = record.policy.as_ref();
         let write = policy.map(|policy| if policy.write.is_empty() { &policy.read } else { &policy.write });
         Self {
             role: Role::of(record.role()),
-            is_built_in: false,
             when: parse_claims(&record.when).ok(),
             read: policy.and_then(|policy| predicate(&policy.read)),
             write: write.and_then(|text| predicate(text)),
@@ -81,7 +83,7 @@ impl Grant {
             databases: databases.to_vec(),
             ..v1::Grant::default()
         };
-        Arc::new(Self { role: Some(role), is_built_in: true, ..Self::parse(&record) })
+        Arc::new(Self { role: Some(role), ..Self::parse(&record) })
     }
 
     /// Whether `claims` meet all of its conditions.
@@ -98,7 +100,7 @@ impl Grant {
         self.read.iter().chain(&self.write).flat_map(claims::used_by)
     }
 
-    fn has_policy(&self) -> bool {
+    pub(super) fn has_policy(&self) -> bool {
         self.record.policy.is_some()
     }
 
@@ -106,14 +108,6 @@ impl Grant {
     fn patterns(&self) -> impl Iterator<Item = &str> {
         let databases = &self.record.databases;
         databases.iter().map(String::as_str).chain(databases.is_empty().then_some("*"))
-    }
-
-    fn covers(&self, database: &str) -> bool {
-        let covers = |pattern: &str| match pattern.strip_suffix('*') {
-            Some(prefix) => database.starts_with(prefix),
-            None => pattern == database,
-        };
-        self.patterns().any(covers)
     }
 }
 
@@ -132,29 +126,22 @@ impl Rights {
         rights.prefix_lengths = rights.by_prefix.keys().map(String::len).collect();
         rights.has_policy = grants.iter().any(|grant| grant.has_policy());
         rights.grants = grants;
-        let in_effect =
-            rights.grants.iter().filter(|grant| rights.patterns_in_effect(grant).next().is_some());
-        let role = in_effect.filter_map(|grant| grant.role).max();
+        let role = rights.grants.iter().filter_map(|grant| grant.role).max();
         let everywhere = rights.grants.iter().filter(|grant| grant.record.databases.is_empty());
         let role_everywhere = everywhere.filter_map(|grant| grant.role).max().filter(|_| !rights.has_policy);
         Self { role, role_everywhere, ..rights }
     }
 
-    /// The built-in grants of these rights, and `granted`.
-    pub(super) fn with_granted(&self, granted: Vec<Arc<Grant>>) -> Self {
-        Self::new(self.grants.iter().filter(|grant| grant.is_built_in).cloned().chain(granted).collect())
-    }
-
     /// The highest role for `database`.
     pub(super) fn role_for(&self, database: &str) -> Option<Role> {
-        self.applying(database).filter_map(|at| self.grants[at].role).max()
+        self.covering(database).filter_map(|at| self.grants[at].role).max()
     }
 
     /// The names and prefixes that its grants of `role` list.
     pub(super) fn databases(&self, role: Role) -> impl Iterator<Item = &str> {
         let having = self.grants.iter().filter(move |grant| grant.role >= Some(role));
         let listing = having.filter(|grant| !grant.record.databases.is_empty());
-        listing.flat_map(|grant| self.patterns_in_effect(grant))
+        listing.flat_map(|grant| grant.patterns())
     }
 
     /// The policy in `database`, for a request that needs `role`.
@@ -179,10 +166,10 @@ impl Rights {
 
     /// The grants that apply to `database`, and why the others do not.
     pub(super) fn explain(&self, database: &str) -> (Vec<v1::Grant>, Vec<String>) {
-        let elsewhere = self.grants.iter().filter(|grant| !grant.is_built_in && !grant.covers(database));
+        let elsewhere = self.grants.iter().filter(|grant| !covers(&grant.record, database));
         let elsewhere =
             elsewhere.map(|grant| format!("the grant {} does not cover this database", grant.record.name));
-        let unmet = self.unmet.iter().filter(|grant| grant.covers(database)).map(|grant| {
+        let unmet = self.unmet.iter().filter(|grant| covers(&grant.record, database)).map(|grant| {
             let when: Vec<String> =
                 grant.record.when.iter().map(|claim| format!("{} = {}", claim.name, claim.edn)).collect();
             format!("the grant {} applies only with the claims {}", grant.record.name, when.join(", "))
@@ -191,27 +178,12 @@ impl Rights {
         (grants.collect(), unmet.chain(elsewhere).take(MAX_NOTES).collect())
     }
 
-    /// The patterns of `grant`, except those of a built-in grant that a policy overrides entirely.
-    fn patterns_in_effect<'a>(&'a self, grant: &'a Grant) -> impl Iterator<Item = &'a str> {
-        // Only the empty prefix covers the name `*`.
-        grant.patterns().filter(move |pattern| !(grant.is_built_in && self.is_under_policy(pattern)))
-    }
-
     fn applying_in_order(&self, database: &str) -> Vec<&Grant> {
-        let positions: BTreeSet<usize> = self.applying(database).collect();
+        let positions: BTreeSet<usize> = self.covering(database).collect();
         positions.into_iter().map(|at| &*self.grants[at]).collect()
     }
 
     /// The positions of the grants that give rights in `database`.
-    fn applying<'a>(&'a self, database: &'a str) -> impl Iterator<Item = usize> + 'a {
-        let is_overridden = self.is_under_policy(database);
-        self.covering(database).filter(move |at| !(is_overridden && self.grants[*at].is_built_in))
-    }
-
-    fn is_under_policy(&self, database: &str) -> bool {
-        self.has_policy && self.covering(database).any(|at| self.grants[at].has_policy())
-    }
-
     fn covering<'a>(&'a self, database: &'a str) -> impl Iterator<Item = usize> + 'a {
         let by_prefix =
             self.prefix_lengths.iter().filter_map(|length| self.by_prefix.get(database.get(..*length)?));

@@ -51,9 +51,17 @@ impl Route {
         }
     }
 
-    /// Whether it reads, changes or activates the access rules.
-    pub(super) fn concerns_rules(&self) -> bool {
-        self.path.starts_with("/annals.v1.AccessService/") || self.path.ends_with("/FinalizeUpgrade")
+    /// Whether an admin needs it to diagnose a lost quorum, or to save the log of a peer server (docs/runbooks.md).
+    pub(super) fn is_for_recovery(&self) -> bool {
+        matches!(
+            self.path,
+            "/annals.v1.AdminService/Status"
+                | "/annals.v1.AccessService/WhoAmI"
+                | "/annals.v1.DatabaseService/ListDatabases"
+                | "/annals.v1.DatabaseService/Sync"
+                | "/annals.v1.QueryService/Log"
+                | METRICS_PATH
+        )
     }
 }
 

@@ -99,7 +99,11 @@ pub(super) fn role_missing(principal: &Principal, role: Role, extent: &str) -> E
         true => String::new(),
         false => format!(" for {}", databases.join(", ")),
     };
-    let policy = if principal.has_policy() { ", restricted by a policy" } else { "" };
+    let policy = match (principal.has_policy(), principal.rights.is_restricted) {
+        (true, _) => ", restricted by a policy",
+        (false, true) => ", because a certificate that has had a policy has only its grants",
+        (false, false) => "",
+    };
     let (needed, name) = (role.as_str(), &principal.name);
     let message =
         format!("this request needs the role {needed}{extent}; {name} has {actual}{actual_extent}{policy}");
@@ -111,7 +115,11 @@ pub(super) fn role_missing(principal: &Principal, role: Role, extent: &str) -> E
 
 /// How `principal` can get `role` for `database`, or for all databases.
 pub(super) fn remedy(principal: &Principal, role: Role, database: Option<&str>) -> String {
-    let flag = database.map(|database| format!(" --database {database}")).unwrap_or_default();
+    let flag = match database {
+        Some(database) => format!(" --database {database}"),
+        None if role >= Role::Admin => String::new(),
+        None => " --database '*'".to_owned(),
+    };
     let (id, name) = (principal.id(), role.as_str());
     match principal.credential {
         _ if role == Role::Node => "only transactors and peer servers can make this request".to_owned(),
@@ -119,9 +127,8 @@ pub(super) fn remedy(principal: &Principal, role: Role, database: Option<&str>) 
             "a key pair has a fixed role on the served databases; use an access key or a certificate"
                 .to_owned()
         }
-        Credential::Certificate { .. } if !principal.has_policy() => {
-            "use a certificate with that role; create one with `annals cert client NAME --role ROLE`"
-                .to_owned()
+        Credential::Certificate { .. } if !principal.rights.is_restricted => {
+            format!("use a certificate with that role: `annals cert client NAME --role {name}{flag}`")
         }
         _ => format!(
             "`annals access whoami` shows your grants; an administrator can add one with \

@@ -42,6 +42,8 @@ pub(crate) struct Noted {
     pub(crate) key_id: Option<String>,
     /// Whether that key was revoked, which is not disclosed to the caller.
     pub(crate) is_revoked: bool,
+    /// Whether the request was served although the access rules were stale.
+    pub(crate) has_stale_rules: bool,
     /// The query id or request id of the queries that the request cancels.
     pub(crate) query_id: Option<String>,
     /// The requested changes to the access rules.

@@ -238,7 +238,7 @@ async fn each_access_change_has_a_record_without_secrets() {
         [Change::CreateKey(key), Change::CreateGrant(grant), Change::TokenSecret(vec![b's'; 32].into())];
     let changes = changes.map(|change| v1::AccessChange { change: Some(change) }).to_vec();
     let mut root = AccessServiceClient::new(server.channel(Some(ROOT)));
-    root.update_access(v1::UpdateAccessRequest { changes, timeout_ms: 0 }).await.unwrap();
+    root.update_access(v1::UpdateAccessRequest { changes, ..Default::default() }).await.unwrap();
     assert_eq!(
         columns(&server.records().await, &["change", "changed"]),
         json!([

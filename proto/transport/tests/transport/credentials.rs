@@ -121,7 +121,12 @@ async fn one_connection_carries_every_kind_of_bearer_credential() {
     let failures =
         |reason| stand.metric(&format!("annals_authentication_failures_total{{reason=\"{reason}\"}}"));
     assert_eq!((failures("missing"), failures("invalid"), stand.metric("annals_cluster_version")), (1, 2, 2));
-    assert_eq!(pull(&stand.reader(), &key, "").await.unwrap(), "annals://test/client/reader?roles=reader");
+    assert_eq!(
+        pull(&stand.reader(), &key, "").await.unwrap(),
+        "key:app",
+        "a certificate does not widen a key"
+    );
+    assert_eq!(pull(&stand.reader(), "annals_0", "").await, Err(Code::Unauthenticated));
     assert!(pull(&stand.channel(&stand.identity), "", "").await.is_ok(), "a node states its version");
     access.allow_anonymous();
     assert_eq!(pull(&channel, "", "").await.unwrap(), "anonymous");
@@ -183,7 +188,6 @@ async fn streams_end_when_a_pair_is_removed_a_key_expires_or_the_rules_go_stale(
     let stand = start(&access).await;
     let channel = stand.anonymous();
     access.set_pairs(vec![("k".into(), "s".into())], None);
-    let paired = query(&channel, "k:s", "").await;
     let [(key, record), (brief, mut brief_record)] =
         ["a", "b"].map(|name| keys::generate(name, "key:app", 0));
     assert_eq!(pull(&stand.anonymous(), &key, "").await, Err(Code::AccessStale));
@@ -191,11 +195,13 @@ async fn streams_end_when_a_pair_is_removed_a_key_expires_or_the_rules_go_stale(
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64 + 1_500;
     install(&access, &[&record, &brief_record], &[]);
     access.confirm(Instant::now() + Duration::from_secs(1));
+    let paired = query(&channel, "k:s", "").await;
+    let certified = query(&stand.reader(), "", "").await;
     let (lasting, expiring) = (query(&channel, &key, "").await, query(&channel, &brief, "").await);
     access.set_pairs(vec![("k".into(), "t".into())], None);
     assert_eq!(end(paired).await.message(), "the key pair is not valid");
     assert_eq!(end(expiring).await.message(), "the access key b has expired");
-    assert_eq!(end(lasting).await.code(), Code::AccessStale);
+    assert_eq!([end(lasting).await.code(), end(certified).await.code()], [Code::AccessStale; 2]);
 }
 
 #[tokio::test]
@@ -270,21 +276,8 @@ async fn a_server_without_rules_does_not_let_a_certificate_change_them() {
     let admin = || stand.channel(&identity);
     let update = async || call(&admin(), "annals.v1.AccessService/UpdateAccess").await.unwrap_err().code();
     assert_eq!(update().await, Code::AccessStale);
-    pull(&admin(), "", "").await.unwrap();
+    assert_eq!(pull(&admin(), "", "").await, Err(Code::AccessStale));
     install(&access, &[], &[]);
-    assert_eq!(update().await, Code::Unsupported, "it is admitted, but this server lacks the service");
-}
-
-#[tokio::test]
-async fn only_a_caller_that_stale_rules_reject_requests_their_confirmation() {
-    let access = AccessControl::new(TIMEOUT);
-    install(&access, &[], &[]);
-    let (stand, key) = (start(&access).await, keys::generate("app", "key:app", 0).0);
-    assert!(pull(&stand.reader(), "", "").await.is_ok());
-    assert!(!access.take_confirmation_request());
-    assert_eq!(pull(&stand.anonymous(), &key, "").await, Err(Code::AccessStale));
-    assert!(access.take_confirmation_request());
     access.confirm(Instant::now());
-    assert_eq!(pull(&stand.anonymous(), &key, "").await, Err(Code::Unauthenticated));
-    assert!(!access.take_confirmation_request());
+    assert_eq!(update().await, Code::Unsupported, "it is admitted, but this server lacks the service");
 }

@@ -48,12 +48,26 @@ pub struct Grant {
     pub when: ::prost::alloc::vec::Vec<Claim>,
     #[prost(enumeration = "AccessRole", tag = "4")]
     pub role: i32,
-    /// Database names, or prefixes that end with `*`. If empty, the grant covers all databases and the cluster.
+    /// Database names, or prefixes that end with `*`. If empty, the grant covers all databases and the cluster. A request
+    /// can leave it empty only for an admin. For a reader or a writer it specifies `*`, which is stored as the empty list.
     #[prost(string, repeated, tag = "5")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Restricts the grant to some facts. Not allowed with the role admin.
     #[prost(message, optional, tag = "6")]
     pub policy: ::core::option::Option<Policy>,
+    /// Those of `databases` that were deleted after the grant was made. No other database can be created under such a name.
+    /// To confirm the grant for the next database of that name, replace it with one that lacks the entry.
+    #[prost(message, repeated, tag = "7")]
+    pub deleted_databases: ::prost::alloc::vec::Vec<FormerDatabase>,
+}
+/// A deleted database that a grant was made for.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormerDatabase {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its incarnation (16 bytes). Empty if it was already missing when cluster version 6 was finalized.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub incarnation: ::prost::bytes::Bytes,
 }
 /// A row-level policy. Its predicates are calls of stored functions, as EDN text, such as `(doc/read? ?e ?claim/sub)`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -102,15 +116,21 @@ pub struct AccessRules {
     /// The 32 bytes that seal resume tokens. Never sent to clients.
     #[prost(bytes = "bytes", tag = "6")]
     pub token_secret: ::prost::bytes::Bytes,
-    /// Identifies the cluster in a shared store (16 bytes). Empty until `token_secret` is rotated, from which it is derived
-    /// before that. Never sent to clients.
+    /// Identifies the cluster in a shared store and in a backup (16 bytes). It is not secret. In the feed and in snapshots,
+    /// it is empty until `token_secret` is rotated, from which it is derived before that.
     #[prost(bytes = "bytes", tag = "7")]
     pub store_owner: ::prost::bytes::Bytes,
+    /// The principals `cert:NAME` that have lost a grant with a policy, sorted. Like those that have such a grant, they get
+    /// no rights from the role in their certificates.
+    #[prost(string, repeated, tag = "8")]
+    pub restricted_certificates: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
 }
 /// One change of the access rules.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessChange {
-    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub change: ::core::option::Option<access_change::Change>,
 }
 /// Nested message and enum types in `AccessChange`.
@@ -137,6 +157,9 @@ pub mod access_change {
         /// 32 random bytes that seal resume tokens from now on. Earlier tokens become invalid.
         #[prost(bytes, tag = "7")]
         TokenSecret(::prost::bytes::Bytes),
+        /// A principal to add to `AccessRules.restricted_certificates`, which cannot be undone. Needs cluster version 6.
+        #[prost(string, tag = "8")]
+        RestrictCertificate(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -146,6 +169,9 @@ pub struct UpdateAccessRequest {
     /// The timeout of the request, in milliseconds.
     #[prost(uint32, tag = "2")]
     pub timeout_ms: u32,
+    /// The names of the grants whose policies or conditions the changes may lift.
+    #[prost(string, repeated, tag = "3")]
+    pub lift: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateAccessResponse {
@@ -179,7 +205,7 @@ pub struct WhoAmIResponse {
     pub expires_ms: i64,
     #[prost(message, repeated, tag = "4")]
     pub claims: ::prost::alloc::vec::Vec<Claim>,
-    /// The grants that match. The role of a certificate or a key pair is listed as a grant without a name.
+    /// The grants that match. The role of a certificate or a key pair is listed as a grant without a name, if it applies.
     #[prost(message, repeated, tag = "5")]
     pub grants: ::prost::alloc::vec::Vec<Grant>,
 }
@@ -397,7 +423,8 @@ pub mod access_service_client {
                 .insert(GrpcMethod::new("annals.v1.AccessService", "WhoAmI"));
             self.inner.unary(req, path, codec).await
         }
-        /// Applies all changes or none. Repeating a request that succeeded has no further effect.
+        /// Applies all changes or none. Repeating a request that succeeded has no further effect. Fails with ACCESS_WIDENED if
+        /// the changes would lift a policy that the request does not name.
         pub async fn update_access(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateAccessRequest>,
@@ -494,7 +521,8 @@ pub mod access_service_server {
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>;
-        /// Applies all changes or none. Repeating a request that succeeded has no further effect.
+        /// Applies all changes or none. Repeating a request that succeeded has no further effect. Fails with ACCESS_WIDENED if
+        /// the changes would lift a policy that the request does not name.
         async fn update_access(
             &self,
             request: tonic::Request<super::UpdateAccessRequest>,
@@ -1783,6 +1811,10 @@ pub struct RestoreDatabaseRequest {
     /// The timeout of the request, in milliseconds.
     #[prost(uint32, tag = "4")]
     pub timeout_ms: u32,
+    /// The name of the database that the root is from, for a root of a backup. The request fails with ACCESS_WIDENED if the
+    /// copy would lift a policy of that database. If the cluster cannot tell the source, it considers all policies.
+    #[prost(string, tag = "5")]
+    pub source_name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreDatabaseResponse {

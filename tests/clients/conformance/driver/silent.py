@@ -33,7 +33,7 @@ def start(servers: Servers, stage: str) -> str:
 def issue_untrusted(servers: Servers, kind: str) -> str:
     """Returns the path, without a suffix, of a `node` or `client` certificate of another CA."""
     if not (servers.directory / "other-pki").exists():
-        for words in ("ca --cluster other", "node other", "client other"):
+        for words in ("ca --cluster other", "node other", "client other --role admin"):
             servers.annals("cert", *words.split(), "--dir", "other-pki")
     return f"other-pki/{kind}-other"
 

@@ -1,6 +1,8 @@
 //! `annals access` and Datomic's peer server flags, as a new user types them; and the Rust client's credentials.
 
+mod stale_rules;
 mod tokens;
+mod widening;
 
 use std::sync::{Arc, Mutex};
 
@@ -109,7 +111,7 @@ fn a_key_reads_one_tenant_until_it_is_revoked() {
 }
 
 #[test]
-fn policy_mistakes_and_widened_rights_get_a_warning() {
+fn policy_mistakes_get_a_warning() {
     let (_folder, admin, _server) = cluster("--memory");
     admin.write(
         "typo.edn",
@@ -126,9 +128,7 @@ fn policy_mistakes_and_widened_rights_get_a_warning() {
             "access key create b --role reader --database docs --claim n:=7 --read-policy '(doc/read? ?e ?claim/n)'",
             "?tenant must be of the type string",
         ),
-        ("access grant create wide --principal key:b --role reader", "the policy of the grant key:b hides"),
         (&format!("access grant create bob --principal cert:bob --role writer --database docs {policy}"), ""),
-        ("access grant remove bob", "now applies to all data in docs"),
     ] {
         let output = admin.output(line);
         let errors = errors(&output);
@@ -140,8 +140,6 @@ fn policy_mistakes_and_widened_rights_get_a_warning() {
         checked.lines().any(|line| line.starts_with("warning ") && line.contains("?tennant")),
         "{checked}"
     );
-    let deleted = errors(&admin.output("db delete docs"));
-    assert!(deleted.contains("any new database named docs: key:b;"), "{deleted}");
 }
 
 #[test]
@@ -149,10 +147,10 @@ fn likely_mistakes_get_a_warning_or_an_error() {
     let (_folder, admin, _server) = cluster("--memory");
     let warns = |line: &str, expected: &str| assert_exit(&admin.output(line), 0, expected);
     warns("access grant create early --principal key:late --role admin", "no key has the principal key:late");
-    warns(
-        "access key create late --role reader --expires 90d",
-        "existing grant early: admin on all databases",
-    );
+    let late = "access key create late --role reader --database docs --expires 90d";
+    fails(&admin, late, 12, "existing grant early: admin on all databases");
+    admin.ok("access grant remove early");
+    admin.ok(late);
     admin.ok("access key create later --like late");
     let exported: Value = serde_json::from_str(&admin.ok("access export")).unwrap();
     assert_eq!(exported["keys"][1]["expires_ms"].as_i64().unwrap() % 1000, 0);
@@ -164,7 +162,7 @@ fn likely_mistakes_get_a_warning_or_an_error() {
     );
     fails(
         &admin,
-        "access grant create some --principal jwt:a* --role reader",
+        "access grant create some --principal jwt:a* --role reader --database docs",
         12,
         "only jwt:* is a wildcard",
     );
@@ -216,7 +214,7 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
         "{warned}"
     );
     fails(&admin, grant, 16, "ACCESS_EXISTS");
-    admin.ok(&format!("{grant} --replace"));
+    admin.ok(&format!("{grant} --replace --lift bob"));
     until(&admin, &titles, 0);
     fails(&admin, "access cert revoke .annals/pki/client.pem", 12, "--force");
     admin.ok("access cert revoke .annals/pki/client-bob.pem");
@@ -225,8 +223,8 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
     fails(&admin, "access grant remove us", 15, "ACCESS_NOT_FOUND");
     let key = admin.ok("access key create ops --role admin");
     admin.with_key(&key).ok("access rotate-token-secret");
-    assert_eq!(admin.with_key(&key).ok("cluster finalize"), "the cluster version is already 5\n");
-    assert_eq!(admin.json("cluster status")["cluster_version"], 5);
+    assert_eq!(admin.with_key(&key).ok("cluster finalize"), "the cluster version is already 6\n");
+    assert_eq!(admin.json("cluster status")["cluster_version"], 6);
 
     let exported = admin.ok("access export");
     assert!(!exported.contains(key.trim()));
@@ -237,8 +235,8 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
     // As the redirection of Windows PowerShell saves it.
     let text = format!("\u{feff}{}", exported.replace('\n', "\r\n"));
     restored.write("access.json", text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
-    assert_eq!(errors(&restored.output("access import access.json")), "added 5 entries; 0 already existed\n");
-    assert_eq!(errors(&restored.output("access import access.json")), "added 0 entries; 5 already existed\n");
+    assert_eq!(errors(&restored.output("access import access.json")), "added 6 entries; 0 already existed\n");
+    assert_eq!(errors(&restored.output("access import access.json")), "added 0 entries; 6 already existed\n");
     assert_eq!(restored.with_key(&key).ok("access export"), exported);
 
     let grant =
@@ -247,10 +245,9 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
         "many.json",
         json!({"format": 1, "grants": (0..2500).map(grant).collect::<Value>()}).to_string(),
     );
-    // Each of them lifts the policy of another grant, but only the first few warnings are shown.
-    let said = errors(&restored.output("access import many.json"));
-    assert!(said.starts_with("added 2500 entries; 0 already existed\nwarning: "), "{said}");
-    assert_eq!(said.lines().count(), 12, "{said}");
+    fails(&restored, "access import many.json", 12, "--lift eu");
+    let said = errors(&restored.output("access import many.json --lift eu"));
+    assert_eq!(said, "added 2500 entries; 0 already existed\n");
 }
 
 #[test]
@@ -348,7 +345,7 @@ fn invalid_flags_are_rejected_without_showing_secrets() {
     fails(&shell, "peer-server -p 0 -d a,mem -d b", 12, "cannot serve both");
     fails(&shell, "dev --listen 127.0.0.1:0 -a hunter2", 12, "key,secret");
     fails(&shell, "dev --listen 127.0.0.1:0 -a a,hunter2,c", 12, "more than one comma");
-    fails(&shell, "access key create k --role reader --expires 90", 2, "90d");
+    fails(&shell, "access key create k --role admin --expires 90", 2, "90d");
     fails(&shell, "access key create k --like j --database d", 2, "cannot be used with");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
@@ -360,7 +357,11 @@ async fn a_refreshed_credential_applies_to_every_kind_of_call() {
     let options =
         v1::DatabaseOptions { schema_flexibility: v1::SchemaFlexibility::Read.into(), keep_history: None };
     admin.create_database("notes", options, false).await.unwrap();
-    let grant = |role: v1::AccessRole| v1::Grant { role: role.into(), ..v1::Grant::default() };
+    let grant = |role: v1::AccessRole| v1::Grant {
+        role: role.into(),
+        databases: vec!["*".into()],
+        ..v1::Grant::default()
+    };
     let writer = admin.create_access_key("writer", grant(v1::AccessRole::Writer)).await.unwrap();
     let reader = admin.create_access_key("reader", grant(v1::AccessRole::Reader)).await.unwrap();
     let current = Arc::new(Mutex::new(writer.clone()));

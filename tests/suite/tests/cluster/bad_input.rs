@@ -59,7 +59,7 @@ fn a_certificate_of_another_authority() {
     let folder = Folder::serving(&[]);
     let other = folder.path().join("other");
     folder.shell().ok("cert ca --dir other");
-    folder.shell().ok("cert client me --dir other");
+    folder.shell().ok("cert client me --role admin --dir other");
     let mut profile = folder.profile();
     (profile.cert, profile.key) = (other.join("client-me.pem"), other.join("client-me.key"));
     // The client sees by itself that its certificate is not of the authority it trusts.

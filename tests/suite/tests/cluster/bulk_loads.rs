@@ -167,7 +167,7 @@ async fn a_load_outlives_its_leader_and_reaches_the_member_that_missed_it() {
 #[test]
 fn the_plan_says_why_an_import_uses_transactions() {
     let folder = Folder::serving(&[]);
-    let (file, key) = (items(&folder), folder.ok("access key create loader --role writer"));
+    let (file, key) = (items(&folder), folder.ok("access key create loader --role writer --database *"));
     let few = folder.write("few.csv", "item/n\n1\n");
     for (database, cli, file, count, reason) in [
         ("role", folder.with_key(key.trim()), &file, RECORDS, "because a bulk load needs the admin role"),

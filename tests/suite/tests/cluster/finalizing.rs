@@ -16,7 +16,8 @@ use crate::load::{self, DATABASE};
 use crate::wire::channel;
 
 pub async fn create_key(client: &Client, name: &str) -> Result<String, Error> {
-    let grant = v1::Grant { role: v1::AccessRole::Reader.into(), ..Default::default() };
+    let grant =
+        v1::Grant { role: v1::AccessRole::Reader.into(), databases: vec!["*".into()], ..Default::default() };
     client.create_access_key(name, grant).await
 }
 

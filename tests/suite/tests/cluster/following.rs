@@ -58,7 +58,7 @@ async fn a_peer_server_without_transactors_denies_no_database() {
         let response = databases.basis(v1::BasisRequest { database: "garden".to_owned() }).await;
         accept(from_status(&response.expect_err("it knows none")).code(), |code| *code != Code::Unreachable)
     };
-    assert_eq!(eventually("it listens", listens).await, Code::NotReady);
+    assert_eq!(eventually("it listens", listens).await, Code::AccessStale);
     let listed = databases.list_databases(v1::ListDatabasesRequest::default()).await;
     assert_eq!(from_status(&listed.expect_err("nobody has told it")).code(), Code::NotReady);
 }

@@ -78,8 +78,9 @@ impl User {
     }
 }
 
-/// The grant that is created with the key `name`.
+/// The grant that is created with the key `name`. Without `databases`, it covers all.
 pub(crate) fn grant(name: &str, databases: &[&str], read: &str) -> v1::Grant {
+    let databases = if databases.is_empty() { &["*"] } else { databases };
     v1::Grant {
         name: format!("key:{name}"),
         principal: format!("key:{name}"),

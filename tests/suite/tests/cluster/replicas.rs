@@ -185,7 +185,7 @@ async fn the_edits_of_a_reader_are_rejected_and_its_replica_continues() {
     let folder = Folder::serving(&[]);
     let admin = folder.client();
     create(&admin).await;
-    let reader = v1::Grant { role: v1::AccessRole::Reader.into(), ..v1::Grant::default() };
+    let reader = v1::Grant { role: v1::AccessRole::Reader.into(), policy: None, ..grant("reader", &[], "") };
     let board = Board::open(&with_key(&folder, "reader", reader).await, &folder.path().join("kiosk")).await;
     for pending in ["one", "two"].map(|title| board.replica.transact(&retitle(title)).unwrap()) {
         assert_eq!(within(pending.outcome()).await.unwrap_err().code(), Code::RoleMissing);

@@ -122,7 +122,7 @@ async fn a_member_names_the_roots_that_it_reads_and_holds_what_they_need() {
     assert_eq!(store.newest_root(DB, 1).unwrap(), Some((1, Hash(root))));
     // The second call finds what a first one has left that was cut off.
     for _ in 0..2 {
-        running.restore("copy", root, Incarnation(8)).await.unwrap();
+        running.restore("copy", root, Incarnation(8), None).await.unwrap();
         assert!(store.newest_root(Incarnation(8), 1).unwrap().is_some());
         lose_names();
     }

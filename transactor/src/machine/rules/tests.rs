@@ -1,7 +1,9 @@
 //! Tests of the access commands through the whole machine, including their encoding and snapshots.
 
+use annals_db::{Incarnation, Options};
+
 use super::*;
-use crate::machine::{Command, CommandResult, LogPosition, Machine};
+use crate::machine::{Command, CommandResult, CreateDb, LogPosition, Machine};
 
 #[derive(Default)]
 struct Rig {
@@ -131,13 +133,14 @@ fn random_changes_are_atomic_and_survive_a_snapshot() {
     for _ in 0..500 {
         let mut change = || {
             let [a, b, c] = [(); 3].map(|()| rng.u8(..6).to_string());
-            match rng.u8(..7) {
+            match rng.u8(..8) {
                 0 => key(&a, &b, &c),
                 1 => Change::RevokeKey(a),
                 2 => Change::CreateGrant(grant(&a, &b)),
                 3 => Change::ReplaceGrant(grant(&a, &b)),
                 4 => Change::RemoveGrant(a),
                 5 => revoked(&a, rng.i64(..)),
+                6 => Change::RestrictCertificate(rng.u8(..2).to_string()),
                 _ => Change::TokenSecret(a.into()),
             }
         };
@@ -163,5 +166,34 @@ fn the_store_owner_survives_rotations_of_the_secret_and_snapshots() {
         let (state, _) = Machine::read_checkpoint(rig.snapshot()).unwrap();
         assert_eq!([rig.rules().store_owner(), state.rules().store_owner()], [owner; 2]);
     }
-    assert!(rig.rules().to_listing().store_owner.is_empty());
+    assert_eq!(rig.rules().to_listing().store_owner, owner.to_be_bytes()[..]);
+}
+
+#[test]
+fn grants_record_their_deleted_databases_from_version_6_on() {
+    let mut rig = Rig::finalized();
+    let create = |name: &str, id| {
+        let (incarnation, options) = (Incarnation(id), Options::default());
+        Command::CreateDb(CreateDb { incarnation, name: name.to_owned(), options })
+    };
+    let deleted = |rig: &Rig| {
+        let grant = rig.rules().grant("g").unwrap().clone();
+        grant.deleted_databases.into_iter().map(|it| (it.name, it.incarnation.len())).collect::<Vec<_>>()
+    };
+    let databases = ["old", "shop", "s*"].map(String::from).to_vec();
+    rig.change(&[Change::CreateGrant(v1::Grant { databases, ..grant("g", "key:a") })]).unwrap();
+    let before = rig.rules();
+    for command in [create("old", 1), create("shop", 2), Command::DropDb(Incarnation(1))] {
+        rig.apply(&command);
+    }
+    assert_eq!(rig.rules(), before, "an entry of an earlier version replays as it was applied");
+
+    rig.apply(&Command::Finalize(Finalize { version: RESTRICTIONS_VERSION, token_secret: [7; 32] }));
+    assert_eq!(deleted(&rig), [("old".to_owned(), 0)]);
+    rig.apply(&Command::DropDb(Incarnation(2)));
+    assert_eq!(deleted(&rig), [("old".to_owned(), 0), ("shop".to_owned(), 16)]);
+    assert_eq!(rig.rules().revision(), rig.index);
+    assert_eq!(&Machine::read_checkpoint(rig.snapshot()).unwrap().0, rig.machine.state());
+    rig.apply(&create("old", 3));
+    assert_eq!(deleted(&rig), [("shop".to_owned(), 16)]);
 }

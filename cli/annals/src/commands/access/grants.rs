@@ -1,20 +1,21 @@
-//! `annals access grant create` and `remove`.
+//! `annals access grant create`, `confirm` and `remove`.
 
 use std::time::Duration;
 
 use annals_client::{Client, Code, Edn, Error, Read};
 use annals_edn::read_one;
+use annals_transport::auth::widening::{are_equivalent, covers, with_wildcard, without_wildcard};
 use annals_transport::auth::{any_subject, read_predicate};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
-use super::{not_found, update};
+use super::{not_found, update, update_lifting};
 use crate::args::{GrantArguments, GrantRole, RightsArguments};
 use crate::failure::Failure;
 use crate::output::note;
 
 /// The time allowed for looking up what a grant refers to. The grant exists by then, whatever the result.
-pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of databases in which a policy for a prefix, or for all databases, is checked.
 const MAX_CHECKED_DATABASES: usize = 8;
 /// How often a peer server is asked about a new grant, which may not have reached it yet.
@@ -25,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const FUNCTION_QUERY: &str = "[:find ?e . :in $ ?ident :where [(entid $ ?ident) ?e] [?e :db/fn]]";
 
 pub async fn create(client: &Client, arguments: GrantArguments) -> Result<(), Failure> {
-    let GrantArguments { name, principal, role, when, rights, replace } = arguments;
+    let GrantArguments { name, principal, role, when, rights, replace, lift } = arguments;
     if principal.contains('*') && any_subject(&principal).as_ref() != Some(&principal) {
         let message = format!(
             "invalid principal {principal:?}: only jwt:* is a wildcard, and jwt/ISSUER:* for a named issuer"
@@ -35,15 +36,13 @@ pub async fn create(client: &Client, arguments: GrantArguments) -> Result<(), Fa
     }
     let grant = v1::Grant { when, ..of(&name, &principal, role, rights)? };
     let change = if replace { Change::ReplaceGrant } else { Change::CreateGrant };
-    update(client, vec![change(grant.clone())]).await?;
-    note(format_args!("granted {} to {principal}", super::listing::rights(&grant)));
+    update_lifting(client, vec![change(grant.clone())], &lift).await?;
+    note(format_args!("granted {} to {principal}", super::listing::rights(&without_wildcard(grant.clone()))));
     if principal.starts_with("key:")
         && let Ok(Ok(rules)) = tokio::time::timeout(LOOKUP_TIMEOUT, client.list_access()).await
         && rules.keys.iter().all(|key| key.principal != principal)
     {
-        note(format_args!(
-            "warning: no key has the principal {principal}; a key that is created with this name gets the grant"
-        ));
+        note(format_args!("warning: no key has the principal {principal}"));
     }
     warn_of_missing(client, &grant).await;
     Ok(())
@@ -77,7 +76,30 @@ pub fn of(
             write: write_policy.unwrap_or_default(),
             functions,
         }),
+        deleted_databases: Vec::new(),
     })
+}
+
+/// Lets the grants called `names` apply to the next database called `database`.
+pub async fn confirm(client: &Client, names: &[String], database: &str) -> Result<(), Failure> {
+    let grants = client.list_access().await?.grants;
+    let mut changes = Vec::new();
+    for name in names {
+        let found = grants.iter().find(|grant| grant.name == *name).cloned();
+        let mut grant =
+            found.ok_or_else(|| not_found("grant", name, grants.iter().map(|grant| grant.name.as_str())))?;
+        if !covers(&grant, database) {
+            let message = format!("the grant {name} does not cover the database {database}");
+            let hint = "'annals access grant list' shows its databases";
+            return Err(Error::new(Code::InvalidArgument, message).hint(hint).into());
+        }
+        grant.deleted_databases.retain(|former| former.name != database);
+        // Unlike a replacement, this fails if the grant has changed since it was listed.
+        changes.push(Change::CreateGrant(with_wildcard(grant)));
+    }
+    update(client, changes).await?;
+    note(format_args!("confirmed {} for the next database named {database}", names.join(", ")));
+    Ok(())
 }
 
 pub async fn remove(client: &Client, name: &str) -> Result<(), Failure> {
@@ -131,8 +153,7 @@ pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
 async fn warn_of_matching(client: &Client, grant: &v1::Grant, functions: &[String]) {
     let databases = client.list_databases().await.unwrap_or_default();
     let names = databases.iter().map(|database| &database.name);
-    let matching =
-        names.filter(|name| super::widening::covers(grant, name) && !grant.databases.contains(name));
+    let matching = names.filter(|name| covers(grant, name) && !grant.databases.contains(name));
     for database in matching.take(MAX_CHECKED_DATABASES) {
         if client.sync(database, None, LOOKUP_TIMEOUT).await.is_ok()
             && missing_functions(client, database, functions).await.is_empty()
@@ -168,7 +189,10 @@ async fn warn_of_policy(client: &Client, database: &str, grant: &v1::Grant) {
     };
     for _ in 0..CHECK_ATTEMPTS {
         if let Ok(checked) = client.check_access(&request).await
-            && checked.grants.contains(grant)
+            && checked
+                .grants
+                .iter()
+                .any(|applied| applied.name == grant.name && are_equivalent(applied, grant))
         {
             let is_problem = |text: &&String| {
                 text.starts_with("warning: ")

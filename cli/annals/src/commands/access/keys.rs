@@ -4,7 +4,9 @@
 //! effect.
 
 use annals_client::{Client, Code, Error};
+use annals_edn::Subcode;
 use annals_transport::auth::keys::generate;
+use annals_transport::auth::widening::are_equivalent;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
@@ -23,7 +25,7 @@ pub async fn create(client: &Client, arguments: KeyArguments) -> Result<(), Fail
     key.claims = claim;
     match &like {
         Some(like) => inherit(&mut key, named(&rules, like)?),
-        None => check_unused(&rules, &key)?,
+        None => check_unused(&rules, &key).and_then(|()| check_no_grants(&rules, grant.as_ref()))?,
     }
     key.expires_ms = expires.unwrap_or(key.expires_ms);
     let lifetime = match key.expires_ms {
@@ -37,12 +39,6 @@ pub async fn create(client: &Client, arguments: KeyArguments) -> Result<(), Fail
     note(created);
     line(secret)?;
     if let Some(grant) = &grant {
-        for earlier in
-            rules.grants.iter().filter(|earlier| earlier.principal == principal && *earlier != grant)
-        {
-            let (name, rights) = (&earlier.name, listing::rights(earlier));
-            note(format_args!("warning: the key also has the existing grant {name}: {rights}"));
-        }
         grants::warn_of_missing(client, grant).await;
     }
     Ok(())
@@ -73,6 +69,17 @@ fn check_unused(rules: &v1::AccessRules, key: &v1::AccessKey) -> Result<(), Erro
     };
     Err(Error::new(Code::AccessExists, message)
         .hint(format!("choose another name; to rotate the existing key, also specify --like {}", other.name)))
+}
+
+/// Rejects a new key that would have more rights than its own grant gives it.
+fn check_no_grants(rules: &v1::AccessRules, own: Option<&v1::Grant>) -> Result<(), Error> {
+    let Some(own) = own else { return Ok(()) };
+    let is_other = |grant: &&v1::Grant| grant.principal == own.principal && !are_equivalent(grant, own);
+    let Some(other) = rules.grants.iter().find(is_other) else { return Ok(()) };
+    let message =
+        format!("the key would also have the existing grant {}: {}", other.name, listing::rights(other));
+    Err(Error::of_subcode(Subcode::AccessWidened, message)
+        .hint("choose another name, or remove that grant and create it again after the key"))
 }
 
 pub async fn revoke(client: &Client, name: &str) -> Result<(), Failure> {

@@ -31,10 +31,13 @@ pub fn grants(rules: &v1::AccessRules, format: Option<Format>) -> std::io::Resul
     let row = |grant: &v1::Grant| {
         let [role, databases, policy] = rights_cells(grant);
         let (name, principal) = (Edn::string(grant.name.as_str()), Edn::string(grant.principal.as_str()));
-        vec![name, principal, claims(&grant.when), role, databases, policy]
+        let deleted: Vec<Edn> =
+            grant.deleted_databases.iter().map(|it| Edn::string(it.name.as_str())).collect();
+        let deleted = if deleted.is_empty() { Edn::nil() } else { Edn::vector(deleted) };
+        vec![name, principal, claims(&grant.when), role, databases, policy, deleted]
     };
     let rows = rules.grants.iter().map(row).collect();
-    print(&["name", "principal", "when", "role", "databases", "policy"], rows, format)
+    print(&["name", "principal", "when", "role", "databases", "policy", "deleted"], rows, format)
 }
 
 pub fn certificates(rules: &v1::AccessRules, format: Option<Format>) -> std::io::Result<()> {

@@ -1,15 +1,19 @@
 //! `annals access export` and `import`: the access rules as a JSON file.
 //!
 //! Unknown fields are rejected, because a misspelled `policy` or `when` would widen a grant. The whole file is
-//! validated before anything is sent.
+//! validated before anything is sent. The fields of cluster version 6 are omitted while they are empty, so that the
+//! previous release can read the file until the upgrade is finalized.
 
+use std::collections::HashMap;
 use std::io::Read;
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_edn::internal::counted;
+use annals_transport::auth::widening::{Transition, with_wildcard};
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
+use rustix::fs::{FileType, Mode};
 use serde::{Deserialize, Serialize};
 
 use super::certificates::own_serial;
@@ -21,7 +25,7 @@ use crate::output::{line, note};
 /// The version of the file format.
 const FORMAT: u32 = 1;
 /// A request is complete once its changes have this size.
-const BATCH_BYTES: usize = 256 << 10;
+pub const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +37,8 @@ struct Rules {
     grants: Vec<Grant>,
     #[serde(default)]
     revoked_certificates: Vec<Revoked>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    restricted_certificates: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,6 +67,16 @@ pub struct Grant {
     /// Required, because an empty list stands for all databases.
     databases: Vec<String>,
     policy: Option<Policy>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deleted_databases: Vec<FormerDatabase>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FormerDatabase {
+    name: String,
+    /// In hexadecimal. Empty if it is unknown.
+    incarnation: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -91,7 +107,13 @@ struct Revoked {
 }
 
 pub async fn export(client: &Client) -> Result<(), Failure> {
-    Ok(line(to_json(client.list_access().await?))?)
+    let text = to_json(client.list_access().await?);
+    // The shell creates the file of a redirection according to the umask. Only its owner can change that.
+    let stdout = std::io::stdout();
+    if rustix::fs::fstat(&stdout).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file()) {
+        let _ = rustix::fs::fchmod(&stdout, Mode::RUSR | Mode::WUSR);
+    }
+    Ok(line(text)?)
 }
 
 /// Durably writes `rules` to a file that only its owner can read. An existing file must be empty or have the same rules.
@@ -119,32 +141,61 @@ pub fn save(rules: v1::AccessRules, file: &Path) -> Result<(), Error> {
     write().map_err(|error| annals_store::trouble(file, &error))
 }
 
-fn to_json(rules: v1::AccessRules) -> String {
-    let v1::AccessRules { keys, grants, revoked_certificates, .. } = rules;
+/// Whether a cluster has no rules.
+#[cfg(feature = "dev")]
+pub fn is_empty(rules: &v1::AccessRules) -> bool {
+    let v1::AccessRules { keys, grants, revoked_certificates, restricted_certificates, .. } = rules;
+    keys.is_empty()
+        && grants.is_empty()
+        && revoked_certificates.is_empty()
+        && restricted_certificates.is_empty()
+}
+
+/// The text of an export.
+pub fn to_json(rules: v1::AccessRules) -> String {
+    let v1::AccessRules { keys, grants, revoked_certificates, restricted_certificates, .. } = rules;
     let revoked = |v1::RevokedCertificate { serial, note, revoked_ms }| Revoked { serial, note, revoked_ms };
     let rules = Rules {
         format: FORMAT,
         keys: keys.into_iter().map(Key::from).collect(),
         grants: grants.into_iter().map(Grant::from).collect(),
         revoked_certificates: revoked_certificates.into_iter().map(revoked).collect(),
+        restricted_certificates,
     };
     serde_json::to_string_pretty(&rules).expect("the rules are plain data")
 }
 
+/// Adds the rules of the export in `file`.
+#[cfg(feature = "dev")]
 pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
+    import_lifting(client, file, Vec::new()).await
+}
+
+/// Adds the rules of the export in `file`, which may lift the policies of the grants in `lift`.
+pub async fn import_lifting(client: &Client, file: &Path, lift: Vec<String>) -> Result<(), Failure> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
-    let rules = read(file).map_err(|error| prefixed(&name, &error))?;
+    let rules = read(file).and_then(parse).map_err(|error| prefixed(&name, &error))?;
+    add(client, &name, rules, lift).await
+}
+
+/// Adds the rules of an export, which errors refer to as `name`.
+#[cfg(feature = "dev")]
+pub async fn import_text(client: &Client, name: &str, bytes: Vec<u8>) -> Result<(), Failure> {
+    add(client, name, parse(bytes).map_err(|error| prefixed(name, &error))?, Vec::new()).await
+}
+
+async fn add(client: &Client, name: &str, rules: Rules, mut lift: Vec<String>) -> Result<(), Failure> {
     if let Some(own) = own_serial(client).await?
         && rules.revoked_certificates.iter().any(|revoked| revoked.serial == own)
     {
         let message = format!("{name} revokes the certificate {own}, which this command is using");
         return Err(Error::new(Code::InvalidArgument, message).hint("use another admin credential").into());
     }
-    let changes = rules.changes().map_err(|error| prefixed(&name, &error))?;
+    let mut changes = rules.changes().map_err(|error| prefixed(name, &error))?;
+    lift.extend(reconcile(&mut changes, &client.list_access().await?.grants));
     let (total, mut added) = (changes.len(), 0);
-    let warnings = super::widening::warnings(&client.list_access().await?.grants, &changes);
     for batch in batches(changes) {
-        let response = client.update_access(batch).await.inspect_err(|_| {
+        let response = client.update_access_lifting(batch, &lift).await.inspect_err(|_| {
             if added > 0 {
                 note(format_args!("added {added} of {total} entries; run the command again to continue"));
             }
@@ -152,17 +203,37 @@ pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
         added += response.changed.into_iter().filter(|changed| *changed).count();
     }
     note(format_args!("added {}; {} already existed", counted(added, "entry"), total - added));
-    super::warn(&warnings);
     Ok(())
 }
 
-fn read(file: &Path) -> Result<Rules, Error> {
+/// Keeps `changes` from confirming the `existing` grants of deleted databases. Returns the policies that the import may
+/// lift: those that it creates, if its own grants override them, as they did in the cluster that it is from.
+fn reconcile(changes: &mut [Change], existing: &[v1::Grant]) -> Vec<String> {
+    let existing: HashMap<&str, &v1::Grant> = existing.iter().map(|it| (it.name.as_str(), it)).collect();
+    for change in changes.iter_mut() {
+        if let Change::CreateGrant(grant) = change
+            && let Some(old) = existing.get(grant.name.as_str())
+            && old.databases == grant.databases
+        {
+            grant.deleted_databases.clone_from(&old.deleted_databases);
+        }
+    }
+    let lifts = Transition::new([], &*changes).lifts();
+    let names = lifts.iter().map(|lift| lift.restricted.name.as_str());
+    names.filter(|name| !existing.contains_key(name)).map(str::to_owned).collect()
+}
+
+fn read(file: &Path) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     let read = match file == Path::new("-") {
         true => std::io::stdin().read_to_end(&mut bytes),
         false => std::fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes)),
     };
     read.map_err(|error| Error::new(Code::FileNotFound, error.to_string()))?;
+    Ok(bytes)
+}
+
+fn parse(bytes: Vec<u8>) -> Result<Rules, Error> {
     let invalid = |message: String| {
         Error::new(Code::InvalidArgument, message).hint("specify a file that 'annals access export' wrote")
     };
@@ -195,7 +266,8 @@ fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
 }
 
 impl Rules {
-    /// Revocations come first and keys last, so that an interrupted import permits no more than a complete one.
+    /// Revocations come first and keys last, so that an interrupted import permits no more than a complete one. A grant
+    /// precedes those that it overrides, so that the rest of such an import lifts no existing policy.
     fn changes(self) -> Result<Vec<Change>, Error> {
         let checked = |list: &str, index: usize, change: Result<Change, Error>| {
             let valid = change.and_then(|change| validate(&change).map(|()| change));
@@ -207,7 +279,13 @@ impl Rules {
             let change = Change::RevokeCertificate(v1::RevokedCertificate { serial, note, revoked_ms });
             changes.push(checked("revoked_certificates", index, Ok(change))?);
         }
-        for (index, grant) in self.grants.into_iter().enumerate() {
+        for (index, principal) in self.restricted_certificates.into_iter().enumerate() {
+            let change = Change::RestrictCertificate(principal);
+            changes.push(checked("restricted_certificates", index, Ok(change))?);
+        }
+        let mut grants: Vec<(usize, Grant)> = self.grants.into_iter().enumerate().collect();
+        grants.sort_by_key(|(_, grant)| grant.policy.as_ref().map(|policy| !policy.write.is_empty()));
+        for (index, grant) in grants {
             changes.push(checked("grants", index, grant.change())?);
         }
         for (index, key) in self.keys.into_iter().enumerate() {
@@ -231,14 +309,14 @@ impl Key {
 impl From<v1::AccessKey> for Key {
     fn from(key: v1::AccessKey) -> Key {
         let v1::AccessKey { name, id, sha256, principal, created_ms, expires_ms, claims } = key;
-        let sha256 = sha256.iter().map(|byte| format!("{byte:02x}")).collect();
+        let sha256 = to_hex(&sha256);
         Key { name, id, sha256, principal, created_ms, expires_ms, claims: from_wire(claims) }
     }
 }
 
 impl Grant {
     fn change(self) -> Result<Change, Error> {
-        let Grant { name, principal, when, role, databases, policy } = self;
+        let Grant { name, principal, when, role, databases, policy, deleted_databases } = self;
         let roles = [v1::AccessRole::Reader, v1::AccessRole::Writer, v1::AccessRole::Admin];
         let role =
             roles.into_iter().find(|known| role_name(*known) == Some(role.as_str())).ok_or_else(|| {
@@ -247,17 +325,42 @@ impl Grant {
             })?;
         let policy = policy.map(|Policy { read, write, functions }| v1::Policy { read, write, functions });
         let (role, when) = (role.into(), to_wire(when));
-        Ok(Change::CreateGrant(v1::Grant { name, principal, when, role, databases, policy }))
+        let deleted_databases =
+            deleted_databases.into_iter().map(FormerDatabase::parse).collect::<Result<_, _>>()?;
+        let grant = v1::Grant { name, principal, when, role, databases, policy, deleted_databases };
+        Ok(Change::CreateGrant(with_wildcard(grant)))
+    }
+}
+
+impl FormerDatabase {
+    fn parse(self) -> Result<v1::FormerDatabase, Error> {
+        let incarnation = match self.incarnation.as_str() {
+            "" => Vec::new(),
+            digits => u128::from_str_radix(digits, 16)
+                .map_err(|_| {
+                    Error::new(Code::InvalidArgument, "an incarnation must be 32 hexadecimal digits")
+                })?
+                .to_be_bytes()
+                .to_vec(),
+        };
+        Ok(v1::FormerDatabase { name: self.name, incarnation: incarnation.into() })
     }
 }
 
 impl From<v1::Grant> for Grant {
     fn from(grant: v1::Grant) -> Grant {
         let role = role_name(grant.role()).unwrap_or("none").to_owned();
-        let v1::Grant { name, principal, when, databases, policy, .. } = grant;
+        let v1::Grant { name, principal, when, databases, policy, deleted_databases, .. } = grant;
+        let former =
+            |it: v1::FormerDatabase| FormerDatabase { name: it.name, incarnation: to_hex(&it.incarnation) };
+        let deleted_databases = deleted_databases.into_iter().map(former).collect();
         let policy = policy.map(|v1::Policy { read, write, functions }| Policy { read, write, functions });
-        Grant { name, principal, when: from_wire(when), role, databases, policy }
+        Grant { name, principal, when: from_wire(when), role, databases, policy, deleted_databases }
     }
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn to_wire(claims: Vec<Claim>) -> Vec<v1::Claim> {

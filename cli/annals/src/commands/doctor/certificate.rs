@@ -113,7 +113,7 @@ fn named(examined: &ExaminedProcess, principal: &Principal) -> Finding {
             None => Finding::failure(
                 "identity",
                 format!("{} has no role in any cluster", principal.name),
-                "issue a certificate with a role: annals cert client NAME --role reader",
+                "issue a certificate with a role: annals cert client NAME --role reader --database NAME",
             ),
         };
     };

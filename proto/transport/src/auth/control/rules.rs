@@ -11,7 +11,7 @@ use subtle::ConstantTimeEq;
 use super::rejected;
 use crate::auth::claims::{self, Claims, parse_claims};
 use crate::auth::principal::{Credential, Principal};
-use crate::auth::rights::Grant;
+use crate::auth::rights::{Grant, Rights};
 use crate::auth::{issuer, keys};
 use crate::context::{note, note_caller};
 
@@ -36,6 +36,8 @@ pub(super) struct Rules {
     conditional: HashSet<String>,
     grants: Vec<OnceLock<Arc<Grant>>>,
     revoked: HashSet<String>,
+    /// The certificate principals that have had a policy.
+    restricted: HashSet<String>,
     /// The keys that only earlier editions had, the latest first. They authenticate nobody.
     revoked_keys: Vec<Arc<v1::AccessKey>>,
 }
@@ -57,6 +59,7 @@ impl Rules {
             conditional: conditional.map(|grant| grant.principal.clone()).collect(),
             grants: vec![OnceLock::new(); record.grants.len()],
             revoked: record.revoked_certificates.iter().map(|revoked| revoked.serial.clone()).collect(),
+            restricted: record.restricted_certificates.iter().cloned().collect(),
             record,
         }
     }
@@ -117,8 +120,15 @@ impl Rules {
             candidates.extend(found.flatten());
         }
         let matching = candidates.into_iter().map(|at| self.parsed(at));
-        let granted = matching.filter(|grant| grant.is_met_by(principal.claims())).cloned().collect();
-        principal.rights = Arc::new(principal.rights.with_granted(granted));
+        let granted: Vec<_> = matching.filter(|grant| grant.is_met_by(principal.claims())).cloned().collect();
+        // The role in a certificate would open every copy of the data that the policy protects.
+        let is_restricted =
+            granted.iter().any(|grant| grant.has_policy()) || self.restricted.contains(&**principal.id());
+        let mut grants = if is_restricted { Vec::new() } else { principal.certificate_roles().collect() };
+        grants.extend(granted);
+        let mut rights = Rights::new(grants);
+        rights.is_restricted = is_restricted;
+        principal.rights = Arc::new(rights);
         principal.edition = self.edition;
         principal
     }

@@ -116,20 +116,45 @@ fn a_token_is_verified_once_for_each_set_of_signing_keys() {
 }
 
 #[test]
-fn stale_rules_stop_keys_tokens_and_callers_with_a_policy() {
+fn stale_rules_stop_every_client_except_an_admin_certificate_in_a_recovery() {
     let (access, _) = with_tokens(AccessControl::new(Duration::from_secs(3_600)));
     let (key, record) = keys::generate("app", "key:app", 0);
-    access.set_pairs(vec![("k".into(), "s,1".into())], None);
-    install(&access, &[record], &[grant("cert:tenant", Reader, &[], "doc/read?")]);
-    let outcomes = || {
-        let bearers = [key.as_str(), "ann.{}", "k:s,1", "k,s,1"].map(|text| code(bearer(&access, text)));
-        (bearers, ["client/tenant", "client/other"].map(|path| code(certificate(&access, path))))
+    access.set_pairs_with_admins(Vec::new(), vec![("k".into(), "s,1".into())], None);
+    install(&access, &[record], &[grant("key:app", Admin, &[], ""), grant("jwt:*", Admin, &[], "")]);
+    let outcomes = |path| {
+        let bearers = [key.as_str(), "ann.{}", "k:s,1"].map(|text| bearer(&access, text));
+        let holders =
+            ["client/a?roles=writer", "client/b?roles=admin&databases=shop", "client/c?roles=admin"];
+        let holders = holders.into_iter().chain(["node/1"]).map(|holder| certificate(&access, holder));
+        let open = |principal| Permit::new(&access, routes::find(path).unwrap(), principal, None, || 2);
+        bearers.into_iter().chain(holders).map(|principal| code(principal.and_then(open))).collect::<Vec<_>>()
     };
     let stale = Some(Code::AccessStale);
-    assert_eq!(outcomes(), ([stale, stale, None, None], [stale, None]));
+    for path in [QUERY, TRANSACT] {
+        assert_eq!(outcomes(path), [stale, stale, stale, stale, stale, stale, None], "{path}");
+    }
+    for path in ["/annals.v1.AdminService/Status", "/annals.v1.QueryService/Log"] {
+        assert_eq!(outcomes(path), [stale, stale, stale, stale, stale, None, None], "{path}");
+    }
     assert!(annals_wire::error::asks_to_reconnect(&bearer(&access, &key).unwrap_err()));
     access.confirm(Instant::now());
-    assert_eq!(outcomes(), ([None; 4], [None; 2]));
+    assert_eq!(outcomes(QUERY), [None; 7]);
+}
+
+#[test]
+fn a_certificate_that_has_had_a_policy_has_only_its_grants() {
+    let access = AccessControl::default();
+    let roles = || {
+        let bob = certificate(&access, "client/bob?roles=admin").unwrap();
+        ["docs", "copy"].map(|database| bob.rights.role_for(database))
+    };
+    install(&access, &[], &[grant("cert:bob", Reader, &["docs"], "")]);
+    assert_eq!(roles(), [Some(Role::Admin); 2]);
+    install(&access, &[], &[grant("cert:bob", Reader, &["docs"], "doc/read?")]);
+    assert_eq!(roles(), [Some(Role::Reader), None]);
+    let restricted_certificates = vec!["cert:bob".to_owned()];
+    access.install(&v1::AccessRules { revision: 9, restricted_certificates, ..Default::default() });
+    assert_eq!(roles(), [None, None]);
 }
 
 #[test]
@@ -239,7 +264,7 @@ fn an_explanation_names_the_grants_that_do_not_apply() {
 fn a_change_that_contains_a_key_is_rejected_without_quoting_it() {
     let check = |change| check_change(&v1::AccessChange { change: Some(change) });
     let (key, record) = keys::generate("app", "key:app", 0);
-    let valid = grant("key:app", Reader, &[], "");
+    let valid = grant("key:app", Reader, &["*"], "");
     for change in [
         Change::CreateGrant(v1::Grant { principal: format!("key:{key}"), ..valid.clone() }),
         Change::CreateGrant(v1::Grant { name: key.clone(), ..valid.clone() }),
@@ -261,7 +286,7 @@ fn a_change_that_contains_a_key_is_rejected_without_quoting_it() {
 #[test]
 fn invalid_changes_are_rejected_with_their_cause() {
     let check = |change| check_change(&v1::AccessChange { change: Some(change) });
-    let policy = |read| grant("jwt:*", Reader, &[], read);
+    let policy = |read| grant("jwt:*", Reader, &["*"], read);
     check(Change::CreateKey(keys::generate("app", "key:app", 0).1)).unwrap();
     check(Change::CreateGrant(policy("(doc/read? ?e ?claim/sub ?principal [:a 1])"))).unwrap();
     check(Change::CreateGrant(grant("key:app", Writer, &["shop", "t-*", "*"], "doc/read?"))).unwrap();
@@ -269,6 +294,7 @@ fn invalid_changes_are_rejected_with_their_cause() {
         (grant("node:1", Reader, &[], ""), "invalid principal"),
         (grant("key:*", Reader, &[], ""), "invalid key name"),
         (grant("key:a", v1::AccessRole::Unspecified, &[], ""), "the role must be"),
+        (grant("key:a", Writer, &[], ""), "must name its databases"),
         (grant("key:a", Admin, &[], "doc/read?"), "cannot have a policy"),
         (grant("key:a", Reader, &["a*b"], ""), "invalid database name or prefix"),
         (v1::Grant { when: vec![claim("a", "1")], ..grant("cert:a", Reader, &[], "") }, "has no claims"),

@@ -1,4 +1,4 @@
-//! Finds the sender of a request: the holder of the connection's certificate, or else of the request's credential.
+//! Finds the sender of a request: the holder of its bearer credential, or else of the connection's certificate.
 //!
 //! The result is usually known at once. A request waits only for new signing keys, for an access key that may have been
 //! created a moment ago, or because its connection has sent too many invalid credentials.
@@ -64,6 +64,14 @@ impl Presented {
     pub(super) fn header(value: Option<HeaderValue>) -> Self {
         value.map_or(Self::None, Self::Header)
     }
+
+    fn is_bearer(&self) -> bool {
+        match self {
+            Self::Header(header) => bearer_of(header).is_some(),
+            Self::Parsed(credential) => matches!(credential, Credential::Bearer(_)),
+            Self::None | Self::NoToken | Self::Malformed(_) => false,
+        }
+    }
 }
 
 impl Authenticator {
@@ -77,6 +85,8 @@ impl Authenticator {
         let usage = request.extensions().get::<Arc<Usage>>();
         let certificate = request.extensions().get::<Arc<Principal>>();
         let own = certificate.filter(|principal| !principal.identities.is_empty());
+        // The certificate may be that of a proxy or a browser, and must not widen the rights of a key or a JWT.
+        let own = own.filter(|_| !presented.is_bearer());
         let sender = match (own, presented) {
             (Some(principal), _) => self.holder(principal),
             (None, Presented::Header(header)) => match bearer_of(&header) {

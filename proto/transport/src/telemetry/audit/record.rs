@@ -54,6 +54,8 @@ struct Line<'a> {
     t: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     suppressed: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stale_rules: bool,
 }
 
 impl Audit {
@@ -90,7 +92,8 @@ impl Record {
             outcome,
             Err((Code::Unauthenticated | Code::RoleMissing | Code::PolicyDenied | Code::AccessStale, _))
         );
-        if !is_denied && self.route.and_then(level_of).is_none_or(|level| level > log.level) {
+        let is_selected = self.route.and_then(level_of).is_some_and(|level| level <= log.level);
+        if !is_denied && !is_selected && !self.notes.lock().has_stale_rules {
             return;
         }
         let noted = self.notes.lock().clone();
@@ -126,6 +129,7 @@ impl Record {
             },
             t: noted.t,
             suppressed: Some(suppressed).filter(|count| *count > 0),
+            stale_rules: noted.has_stale_rules,
         };
         if noted.changes.is_empty() {
             log.write(line.encode());

@@ -26,8 +26,8 @@ fn audited(shell: &Cli, expected: &Value) {
 fn keys_audiences_and_grants_belong_to_one_issuer() {
     let (_folder, admin, _server) = cluster(FLAGS);
     let (of_main, of_pool) = (MAIN.token(json!({"aud": "web"})), POOL.token(json!({"client_id": "app"})));
-    admin.ok("access grant create all --principal jwt:* --role reader");
-    admin.ok("access grant create ana --principal jwt:ana --role reader");
+    admin.ok("access grant create all --principal jwt:* --role reader --database *");
+    admin.ok("access grant create ana --principal jwt:ana --role reader --database *");
     until(&admin.with_key(&of_main), "db list", 0);
     assert_eq!(admin.with_key(&of_main).json("access whoami")["principal"], "jwt:ana");
     assert_eq!(admin.with_key(&of_pool).json("access whoami")["principal"], "jwt/pool:ana");
@@ -61,7 +61,7 @@ fn only_scopes_match_by_word_and_any_claim_can_be_named() {
     let names = ["scope", "scp", "team", "cognito:groups", "https://app.example/roles"];
     for name in names {
         admin.ok(&format!(
-            "access grant create {name} --principal jwt:* --when {name}=docs:read --role reader"
+            "access grant create {name} --principal jwt:* --when {name}=docs:read --role reader --database *"
         ));
     }
     until(&admin.with_key(&MAIN.token(json!({"aud": "api", names[4]: "docs:read"}))), "db list", 0);
@@ -77,7 +77,8 @@ fn only_scopes_match_by_word_and_any_claim_can_be_named() {
         assert_eq!(output.status.success(), is_match, "{name}: {value}");
     }
 
-    let create = "access grant create tenants --principal jwt:bo --role reader --database docs --when a=b --read-policy";
+    let create = "access grant create tenants --principal jwt:bo --role reader --database docs --when a=b \
+                  --lift tenants --read-policy";
     let call = r#"(doc/read? ?e (claim "https://app.example/tenant"))"#;
     let symbol = format!("{create} '(doc/read? ?e ?claim/https://app.example/tenant)'");
     let hint = errors(&admin.output(&symbol));
@@ -109,7 +110,7 @@ fn an_admin_with_a_jwt_administers_the_cluster() {
 #[test]
 fn the_audit_log_names_a_revoked_key_and_a_cancelled_query() {
     let (_folder, admin, _server) = cluster("--set audit.level=all --set audit.file=.annals/audit.log");
-    let key = admin.ok("access key create shop --role reader");
+    let key = admin.ok("access key create shop --role reader --database *");
     let (key, id) = (key.trim(), &key["annals_".len()..][..16]);
     until(&admin.with_key(key), "db list", 0);
     admin.ok("access key revoke shop");

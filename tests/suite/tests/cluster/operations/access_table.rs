@@ -8,6 +8,7 @@ use std::time::Duration;
 use annals_client::{Bearer, Client, Code};
 use annals_suite::harness::Folder;
 use annals_transport::Role::{Admin, Node, Reader, Writer};
+use annals_transport::auth::widening::without_wildcard;
 use annals_transport::{Channel, Identity, Role, TlsFiles, TlsIdentity, Transactions};
 use annals_wire::error::decode_status;
 use annals_wire::v1::access_change::Change;
@@ -312,7 +313,7 @@ async fn subjects(cluster: &Cluster, client: &Client) -> Vec<Subject> {
             subjects.push(bearing(format!("JWT {name}"), &token(&name, "annals"), rights, false));
             subjects.push(certified(format!("granted certificate {name}"), &name, &[], &[], rights));
             if matches!(scope, Scope::All | Scope::List) {
-                let (own, databases) = (format!("own-{name}"), grant("cert").databases);
+                let (own, databases) = (format!("own-{name}"), without_wildcard(grant("cert")).databases);
                 subjects.push(certified(format!("certificate {name}"), &own, &[role], &databases, rights));
             }
         }
@@ -341,7 +342,8 @@ async fn subjects(cluster: &Cluster, client: &Client) -> Vec<Subject> {
 
 fn grant(principal: &str, role: Role, scope: Scope) -> v1::Grant {
     let databases: &[&str] = match scope {
-        Scope::All => &[],
+        Scope::All if role == Role::Admin => &[],
+        Scope::All => &["*"],
         Scope::List | Scope::Policy => &LIST,
         Scope::Prefix => &["sh*"],
     };

@@ -51,7 +51,7 @@ fn applying<'a>(
     };
     let covers = |grant: &&v1::Grant| grant.databases.is_empty() || grant.databases.iter().any(names);
     let mut applying: Vec<&v1::Grant> = matching.iter().copied().filter(covers).collect();
-    if applying.iter().all(|grant| grant.policy.is_none()) {
+    if matching.iter().all(|grant| grant.policy.is_none()) {
         applying.extend(own.filter(covers));
     }
     applying

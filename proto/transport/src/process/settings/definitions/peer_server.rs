@@ -187,13 +187,10 @@ const AUTH: &[Definition] = &[
     ),
     optional("admin_pairs", "Key pairs that are admins on the served databases. `annals dev` sets one")
         .default("[]"),
-    optional(
-        "stale_after_ms",
-        "The time without contact with the cluster after which access keys, JWTs and callers with a policy are rejected",
-    )
-    .default("30000")
-    .unit("ms, at least 1000")
-    .exceeded("[ACCESS_STALE](errors/ACCESS_STALE.md)"),
+    optional("stale_after_ms", "The time without contact with the cluster after which clients are rejected")
+        .default("30000")
+        .unit("ms, at least 1000")
+        .exceeded("[ACCESS_STALE](errors/ACCESS_STALE.md)"),
     optional("disabled", "Treat every caller without a credential as an administrator. Only for development")
         .default("false"),
     optional("allow_remote", "Allow `disabled` even if `listen` or `web.listen` is not a loopback address")

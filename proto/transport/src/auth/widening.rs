@@ -1,0 +1,218 @@
+//! Finds the ways in which a change of the grants, or a copy of a database, would lift a policy.
+//!
+//! A principal has the rights of all its grants, so a grant without a policy overrides one with a policy wherever both
+//! apply. The checks are conservative: a claim can be a list, so no conditions prove that two grants have different
+//! callers. They compare only grants that can have a principal in common.
+
+use std::collections::{BTreeMap, HashMap};
+
+use annals_wire::v1::access_change::Change;
+use annals_wire::v1::{AccessRole, Grant};
+
+use super::issuer::any_subject;
+
+/// One grant gives access that the policy or the conditions of another withhold. For a replacement, both have the same
+/// name.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Lift<'a> {
+    /// The grant that gives the access.
+    pub wider: &'a Grant,
+    /// The grant that withholds it.
+    pub restricted: &'a Grant,
+}
+
+/// The grants of a cluster before and after some changes.
+pub struct Transition<'a> {
+    before: BTreeMap<&'a str, &'a Grant>,
+    after: BTreeMap<&'a str, &'a Grant>,
+}
+
+/// Grants by the principals that they can apply to.
+struct ByPrincipal<'a>(HashMap<String, Vec<&'a Grant>>);
+
+impl<'a> Transition<'a> {
+    /// Applies `changes` to `grants`. The grants of a revoked key count as remaining. O(n log n).
+    pub fn new(
+        grants: impl IntoIterator<Item = &'a Grant>,
+        changes: impl IntoIterator<Item = &'a Change>,
+    ) -> Self {
+        let before: BTreeMap<_, _> = grants.into_iter().map(|grant| (grant.name.as_str(), grant)).collect();
+        let (mut after, mut has_revoked) = (before.clone(), false);
+        for change in changes {
+            match change {
+                // It fails if the name is in use, unless the revocation of a key has freed the name.
+                Change::CreateGrant(grant) if !has_revoked => _ = after.entry(&grant.name).or_insert(grant),
+                Change::CreateGrant(grant) | Change::ReplaceGrant(grant) => {
+                    _ = after.insert(&grant.name, grant)
+                }
+                Change::RevokeKey(_) => has_revoked = true,
+                Change::RemoveGrant(name) => _ = after.remove(name.as_str()),
+                _ => {}
+            }
+        }
+        Self { before, after }
+    }
+
+    /// The policies and conditions that the changes lift, and the new policies that an existing grant overrides. Each
+    /// restricted grant is reported once, in the order of the names.
+    #[must_use]
+    pub fn lifts(&self) -> Vec<Lift<'a>> {
+        let (added, removed) = (difference(&self.after, &self.before), difference(&self.before, &self.after));
+        let (all, new) = (ByPrincipal::new(self.after.values().copied()), ByPrincipal::new(added.clone()));
+        let mut lifts = BTreeMap::new();
+        for (restricted, candidates) in [(self.before.values().copied().collect(), &new), (added, &all)] {
+            for restricted in restricted.into_iter().filter(|grant| grant.policy.is_some()) {
+                if let Some(wider) = candidates.sharing(restricted).find(|it| overrides(it, restricted)) {
+                    lifts.insert(&restricted.name, Lift { wider, restricted });
+                }
+            }
+        }
+        for restricted in removed {
+            let Some(wider) = self.after.get(restricted.name.as_str()) else { continue };
+            if drops_condition(wider, restricted) {
+                lifts.entry(&restricted.name).or_insert(Lift { wider, restricted });
+            }
+        }
+        lifts.into_values().collect()
+    }
+
+    /// The grants with a policy for a certificate that the changes remove, or replace with one that leaves some of their
+    /// databases without a policy for it.
+    #[must_use]
+    pub fn released_certificates(&self) -> Vec<&'a Grant> {
+        let policies = ByPrincipal::new(self.after.values().copied().filter(|grant| grant.policy.is_some()));
+        let is_released = |old: &&Grant| {
+            let remains = |pattern| policies.sharing(old).any(|other| covers(other, pattern));
+            old.policy.is_some() && old.principal.starts_with("cert:") && !patterns(old).all(remains)
+        };
+        difference(&self.before, &self.after).into_iter().filter(is_released).collect()
+    }
+}
+
+impl<'a> ByPrincipal<'a> {
+    fn new(grants: impl IntoIterator<Item = &'a Grant>) -> Self {
+        let mut groups = HashMap::<_, Vec<_>>::new();
+        for grant in grants {
+            groups.entry(Self::group_of(grant)).or_default().push(grant);
+        }
+        Self(groups)
+    }
+
+    /// The grants that have a principal in common with `grant`.
+    fn sharing(&self, grant: &Grant) -> impl Iterator<Item = &'a Grant> {
+        let group = self.0.get(&Self::group_of(grant)).into_iter().flatten().copied();
+        group.filter(|other| share_principal(grant, other))
+    }
+
+    fn group_of(grant: &Grant) -> String {
+        any_subject(&grant.principal).unwrap_or_else(|| grant.principal.clone())
+    }
+}
+
+/// A policy of the database `source` that would not protect its copy `target`. Without a `source`, the copy can be of
+/// any database.
+#[must_use]
+pub fn lifted_by_copy<'a>(grants: &[&'a Grant], source: Option<&str>, target: &str) -> Option<Lift<'a>> {
+    let all = ByPrincipal::new(grants.iter().copied());
+    for wider in grants.iter().copied().filter(|grant| covers(grant, target)) {
+        let is_hidden = |database: &str| {
+            !all.sharing(wider).any(|other| covers(other, database) && reads_as_much(other, wider))
+        };
+        let is_lifted = |restricted: &&Grant| match source {
+            _ if restricted.policy.is_none() => false,
+            Some(source) => covers(restricted, source) && is_hidden(source),
+            None => patterns(restricted).any(is_hidden),
+        };
+        if let Some(restricted) = all.sharing(wider).find(is_lifted) {
+            return Some(Lift { wider, restricted });
+        }
+    }
+    None
+}
+
+/// Whether `grant` applies to `database`, or to all databases with a prefix that ends with `*`.
+#[must_use]
+pub fn covers(grant: &Grant, database: &str) -> bool {
+    patterns(grant).any(|pattern| includes(pattern, database))
+}
+
+/// `grant` as the rules store it, where the empty list stands for the `*` of a reader or a writer. An admin with `*`
+/// keeps it, because it has all databases but not the cluster.
+#[must_use]
+pub fn without_wildcard(mut grant: Grant) -> Grant {
+    if grant.role() != AccessRole::Admin && covers(&grant, "*") {
+        grant.databases.clear();
+        grant.deleted_databases.clear();
+    }
+    grant
+}
+
+/// Reverses [`without_wildcard`], so that a request can send a stored grant.
+#[must_use]
+pub fn with_wildcard(mut grant: Grant) -> Grant {
+    if grant.role() != AccessRole::Admin && grant.databases.is_empty() {
+        grant.databases.push("*".to_owned());
+    }
+    grant
+}
+
+/// Whether two grants give the same principals the same rights.
+#[must_use]
+pub fn are_equivalent(a: &Grant, b: &Grant) -> bool {
+    let is_all = |grant: &Grant| grant.role() != AccessRole::Admin && covers(grant, "*");
+    a.principal == b.principal
+        && a.when == b.when
+        && a.role == b.role
+        && a.policy == b.policy
+        && (a.databases == b.databases || is_all(a) && is_all(b))
+}
+
+/// The grants of `these` that `those` lack, or have with other rights.
+fn difference<'a>(these: &BTreeMap<&str, &'a Grant>, those: &BTreeMap<&str, &'a Grant>) -> Vec<&'a Grant> {
+    let differs =
+        |grant: &&Grant| those.get(grant.name.as_str()).is_none_or(|other| !are_equivalent(grant, other));
+    these.values().copied().filter(differs).collect()
+}
+
+/// Whether `wider` has no policy, or no write policy, in a database where `restricted` has one.
+fn overrides(wider: &Grant, restricted: &Grant) -> bool {
+    let is_writer = |grant: &Grant| grant.role() == AccessRole::Writer;
+    let is_open = match (&wider.policy, &restricted.policy) {
+        (_, None) => false,
+        (None, Some(_)) => true,
+        (Some(own), Some(other)) => {
+            let limits_writes = !other.write.is_empty() && other.write != other.read;
+            is_writer(wider) && is_writer(restricted) && own.write.is_empty() && limits_writes
+        }
+    };
+    is_open && patterns(wider).any(|a| patterns(restricted).any(|b| includes(a, b) || includes(b, a)))
+}
+
+/// A replacement is a whole grant, so a condition that it omits is gone.
+fn drops_condition(new: &Grant, old: &Grant) -> bool {
+    let is_kept = |name: &str| new.when.iter().any(|condition| condition.name == name);
+    share_principal(new, old) && !old.when.iter().all(|condition| is_kept(&condition.name))
+}
+
+/// Whether `grant` lets every caller of `other` read the facts that `other` permits.
+fn reads_as_much(grant: &Grant, other: &Grant) -> bool {
+    let has_same_predicate = |read: &str| other.policy.as_ref().is_some_and(|policy| policy.read == read);
+    includes(&grant.principal, &other.principal)
+        && grant.when.iter().all(|condition| other.when.contains(condition))
+        && grant.policy.as_ref().is_none_or(|policy| has_same_predicate(&policy.read))
+}
+
+fn share_principal(a: &Grant, b: &Grant) -> bool {
+    includes(&a.principal, &b.principal) || includes(&b.principal, &a.principal)
+}
+
+fn patterns(grant: &Grant) -> impl Iterator<Item = &str> {
+    grant.databases.iter().map(String::as_str).chain(grant.databases.is_empty().then_some("*"))
+}
+
+fn includes(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+//! The leader's review of a change of the grants, which must not give more access than it names.
+//!
+//! The state machine applies what the review returns, and knows none of its rules. A later release can therefore change
+//! them, and still replay old entries as they were applied.
+
+use annals_edn::{Error, Subcode};
+use annals_transport::auth::guard_policy;
+use annals_transport::auth::widening::{Lift, Transition, are_equivalent, without_wildcard};
+use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
+
+use crate::machine::{RESTRICTIONS_VERSION, Rules};
+
+/// The maximum number of grants that a hint names.
+pub(in crate::group) const MAX_HINTED_GRANTS: usize = 10;
+
+/// Whether `change` needs a review. Revocations do not, so they never wait for one.
+pub(super) fn is_needed(change: &v1::AccessChange) -> bool {
+    matches!(
+        change.change,
+        Some(
+            Change::CreateGrant(_)
+                | Change::ReplaceGrant(_)
+                | Change::RemoveGrant(_)
+                | Change::RestrictCertificate(_)
+        )
+    )
+}
+
+/// Returns `changes` as the rules store them, followed by the restrictions of the certificates that lose a policy.
+/// `exists` reports whether a database exists.
+///
+/// # Errors
+/// `ACCESS_WIDENED` if they lift a policy that is not in `lift`, or need a record that the cluster version lacks.
+pub(super) fn review(
+    rules: &Rules,
+    changes: &[v1::AccessChange],
+    lift: &[String],
+    exists: impl Fn(&str) -> bool,
+) -> Result<Vec<v1::AccessChange>, Error> {
+    let changes = changes.iter().filter_map(|change| change.change.clone());
+    let mut stored: Vec<Change> = changes.map(|change| as_stored(rules, change)).collect();
+    stored.iter().try_for_each(|change| check_deletions(change, &exists))?;
+
+    let transition = Transition::new(rules.grants(), &stored);
+    let mut lifts = transition.lifts();
+    lifts.retain(|found| !lift.contains(&found.restricted.name));
+    if let Some(first) = lifts.first() {
+        return Err(lifted(first, &lifts));
+    }
+    let released = transition.released_certificates().into_iter();
+    let restrictions: Vec<_> =
+        released.map(|grant| Change::RestrictCertificate(grant.principal.clone())).collect();
+    stored.extend(restrictions);
+    if rules.cluster_version() < RESTRICTIONS_VERSION
+        && let Some(Change::RestrictCertificate(principal)) =
+            stored.iter().find(|change| matches!(change, Change::RestrictCertificate(_)))
+    {
+        return Err(cannot_restrict(principal));
+    }
+    Ok(stored.into_iter().map(|change| v1::AccessChange { change: Some(change) }).collect())
+}
+
+fn as_stored(rules: &Rules, change: Change) -> Change {
+    let convert = |grant| {
+        let mut grant = without_wildcard(grant);
+        guard_policy(&mut grant);
+        // An earlier release would drop the field. Until the upgrade is finalized, every missing database counts as
+        // deleted instead.
+        if rules.cluster_version() < RESTRICTIONS_VERSION {
+            grant.deleted_databases.clear();
+        }
+        grant
+    };
+    match change {
+        Change::CreateGrant(grant) => {
+            let grant = convert(grant);
+            match rules.grant(&grant.name).filter(|existing| are_equivalent(existing, &grant)) {
+                // Making a grant again confirms it for the next databases of its names.
+                Some(existing) => {
+                    let mut confirmed = existing.clone();
+                    confirmed.deleted_databases.retain(|former| is_deleted(&grant, &former.name));
+                    Change::ReplaceGrant(confirmed)
+                }
+                None => Change::CreateGrant(grant),
+            }
+        }
+        Change::ReplaceGrant(grant) => Change::ReplaceGrant(convert(grant)),
+        other => other,
+    }
+}
+
+fn is_deleted(grant: &v1::Grant, database: &str) -> bool {
+    grant.deleted_databases.iter().any(|former| former.name == database)
+}
+
+/// An import can bring the grant of a deleted database into a cluster that has another one of that name.
+fn check_deletions(change: &Change, exists: impl Fn(&str) -> bool) -> Result<(), Error> {
+    let (Change::CreateGrant(grant) | Change::ReplaceGrant(grant)) = change else { return Ok(()) };
+    let Some(former) = grant.deleted_databases.iter().find(|former| exists(&former.name)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the grant {} is for a deleted database '{}', and would open the one that now has this name",
+        grant.name, former.name
+    );
+    Err(Error::of_subcode(Subcode::AccessWidened, message)
+        .hint("omit the grant, or remove the name from its deleted_databases to confirm it")
+        .with("grant", &grant.name))
+}
+
+fn lifted(Lift { wider, restricted }: &Lift<'_>, all: &[Lift<'_>]) -> Error {
+    let what = match (&restricted.policy, &wider.policy) {
+        (Some(_), None) => "the policy",
+        (Some(old), Some(new)) if !old.write.is_empty() && new.write.is_empty() => "the write policy",
+        _ => "a condition",
+    };
+    let mut message = match wider.name == restricted.name {
+        true => format!("the change would remove {what} of the grant {}", restricted.name),
+        false => format!(
+            "the grant {} for {} would override {what} of the grant {}",
+            wider.name, wider.principal, restricted.name
+        ),
+    };
+    if all.len() > 1 {
+        message += &format!(", and the restrictions of {} more", all.len() - 1);
+    }
+    let flags: Vec<String> =
+        all.iter().take(MAX_HINTED_GRANTS).map(|lift| format!("--lift {}", lift.restricted.name)).collect();
+    let hint = format!(
+        "give the wider grant the same restrictions or other databases; if the wider access is intended, specify {}",
+        flags.join(" ")
+    );
+    Error::of_subcode(Subcode::AccessWidened, message).hint(hint).with("grant", &restricted.name)
+}
+
+fn cannot_restrict(principal: &str) -> Error {
+    let message = format!(
+        "the role in the certificate of {principal} would apply without its policy, because only cluster version \
+         {RESTRICTIONS_VERSION} can record that it has had one"
+    );
+    Error::of_subcode(Subcode::AccessWidened, message)
+        .hint("run 'annals cluster finalize' first; to end its access now, run 'annals access cert revoke'")
+}
