@@ -142,4 +142,7 @@ const (
 	NotRevertible           Code = "NOT_REVERTIBLE"
 	StrictWarning           Code = "STRICT_WARNING"
 	TruncatedRead           Code = "TRUNCATED_READ"
+	CallConflict            Code = "CALL_CONFLICT"
+	AccessWidened           Code = "ACCESS_WIDENED"
+	BackupIncomplete        Code = "BACKUP_INCOMPLETE"
 )

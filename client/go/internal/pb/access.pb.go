@@ -218,15 +218,16 @@ func (x *AccessKey) GetClaims() []*Claim {
 }
 
 type Grant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Principal     string                 `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
-	When          []*Claim               `protobuf:"bytes,3,rep,name=when,proto3" json:"when,omitempty"`
-	Role          AccessRole             `protobuf:"varint,4,opt,name=role,proto3,enum=annals.goclient.AccessRole" json:"role,omitempty"`
-	Databases     []string               `protobuf:"bytes,5,rep,name=databases,proto3" json:"databases,omitempty"`
-	Policy        *Policy                `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Principal        string                 `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
+	When             []*Claim               `protobuf:"bytes,3,rep,name=when,proto3" json:"when,omitempty"`
+	Role             AccessRole             `protobuf:"varint,4,opt,name=role,proto3,enum=annals.goclient.AccessRole" json:"role,omitempty"`
+	Databases        []string               `protobuf:"bytes,5,rep,name=databases,proto3" json:"databases,omitempty"`
+	Policy           *Policy                `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
+	DeletedDatabases []*FormerDatabase      `protobuf:"bytes,7,rep,name=deleted_databases,json=deletedDatabases,proto3" json:"deleted_databases,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Grant) Reset() {
@@ -301,6 +302,65 @@ func (x *Grant) GetPolicy() *Policy {
 	return nil
 }
 
+func (x *Grant) GetDeletedDatabases() []*FormerDatabase {
+	if x != nil {
+		return x.DeletedDatabases
+	}
+	return nil
+}
+
+type FormerDatabase struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Incarnation   []byte                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerDatabase) Reset() {
+	*x = FormerDatabase{}
+	mi := &file_annals_goclient_access_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerDatabase) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerDatabase) ProtoMessage() {}
+
+func (x *FormerDatabase) ProtoReflect() protoreflect.Message {
+	mi := &file_annals_goclient_access_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerDatabase.ProtoReflect.Descriptor instead.
+func (*FormerDatabase) Descriptor() ([]byte, []int) {
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FormerDatabase) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FormerDatabase) GetIncarnation() []byte {
+	if x != nil {
+		return x.Incarnation
+	}
+	return nil
+}
+
 type Policy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Read          string                 `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
@@ -312,7 +372,7 @@ type Policy struct {
 
 func (x *Policy) Reset() {
 	*x = Policy{}
-	mi := &file_annals_goclient_access_proto_msgTypes[3]
+	mi := &file_annals_goclient_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -324,7 +384,7 @@ func (x *Policy) String() string {
 func (*Policy) ProtoMessage() {}
 
 func (x *Policy) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[3]
+	mi := &file_annals_goclient_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -337,7 +397,7 @@ func (x *Policy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policy.ProtoReflect.Descriptor instead.
 func (*Policy) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{3}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Policy) GetRead() string {
@@ -372,7 +432,7 @@ type RevokedCertificate struct {
 
 func (x *RevokedCertificate) Reset() {
 	*x = RevokedCertificate{}
-	mi := &file_annals_goclient_access_proto_msgTypes[4]
+	mi := &file_annals_goclient_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -384,7 +444,7 @@ func (x *RevokedCertificate) String() string {
 func (*RevokedCertificate) ProtoMessage() {}
 
 func (x *RevokedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[4]
+	mi := &file_annals_goclient_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -397,7 +457,7 @@ func (x *RevokedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokedCertificate.ProtoReflect.Descriptor instead.
 func (*RevokedCertificate) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{4}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RevokedCertificate) GetSerial() string {
@@ -422,21 +482,22 @@ func (x *RevokedCertificate) GetRevokedMs() int64 {
 }
 
 type AccessRules struct {
-	state               protoimpl.MessageState `protogen:"open.v1"`
-	Revision            uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	ClusterVersion      uint32                 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
-	Keys                []*AccessKey           `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
-	Grants              []*Grant               `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"`
-	RevokedCertificates []*RevokedCertificate  `protobuf:"bytes,5,rep,name=revoked_certificates,json=revokedCertificates,proto3" json:"revoked_certificates,omitempty"`
-	TokenSecret         []byte                 `protobuf:"bytes,6,opt,name=token_secret,json=tokenSecret,proto3" json:"token_secret,omitempty"`
-	StoreOwner          []byte                 `protobuf:"bytes,7,opt,name=store_owner,json=storeOwner,proto3" json:"store_owner,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	state                  protoimpl.MessageState `protogen:"open.v1"`
+	Revision               uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	ClusterVersion         uint32                 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	Keys                   []*AccessKey           `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	Grants                 []*Grant               `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"`
+	RevokedCertificates    []*RevokedCertificate  `protobuf:"bytes,5,rep,name=revoked_certificates,json=revokedCertificates,proto3" json:"revoked_certificates,omitempty"`
+	TokenSecret            []byte                 `protobuf:"bytes,6,opt,name=token_secret,json=tokenSecret,proto3" json:"token_secret,omitempty"`
+	StoreOwner             []byte                 `protobuf:"bytes,7,opt,name=store_owner,json=storeOwner,proto3" json:"store_owner,omitempty"`
+	RestrictedCertificates []string               `protobuf:"bytes,8,rep,name=restricted_certificates,json=restrictedCertificates,proto3" json:"restricted_certificates,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *AccessRules) Reset() {
 	*x = AccessRules{}
-	mi := &file_annals_goclient_access_proto_msgTypes[5]
+	mi := &file_annals_goclient_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +509,7 @@ func (x *AccessRules) String() string {
 func (*AccessRules) ProtoMessage() {}
 
 func (x *AccessRules) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[5]
+	mi := &file_annals_goclient_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +522,7 @@ func (x *AccessRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRules.ProtoReflect.Descriptor instead.
 func (*AccessRules) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{5}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AccessRules) GetRevision() uint64 {
@@ -513,6 +574,13 @@ func (x *AccessRules) GetStoreOwner() []byte {
 	return nil
 }
 
+func (x *AccessRules) GetRestrictedCertificates() []string {
+	if x != nil {
+		return x.RestrictedCertificates
+	}
+	return nil
+}
+
 type AccessChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Change:
@@ -524,6 +592,7 @@ type AccessChange struct {
 	//	*AccessChange_RemoveGrant
 	//	*AccessChange_RevokeCertificate
 	//	*AccessChange_TokenSecret
+	//	*AccessChange_RestrictCertificate
 	Change        isAccessChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -531,7 +600,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_annals_goclient_access_proto_msgTypes[6]
+	mi := &file_annals_goclient_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +612,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[6]
+	mi := &file_annals_goclient_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +625,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{6}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AccessChange) GetChange() isAccessChange_Change {
@@ -629,6 +698,15 @@ func (x *AccessChange) GetTokenSecret() []byte {
 	return nil
 }
 
+func (x *AccessChange) GetRestrictCertificate() string {
+	if x != nil {
+		if x, ok := x.Change.(*AccessChange_RestrictCertificate); ok {
+			return x.RestrictCertificate
+		}
+	}
+	return ""
+}
+
 type isAccessChange_Change interface {
 	isAccessChange_Change()
 }
@@ -661,6 +739,10 @@ type AccessChange_TokenSecret struct {
 	TokenSecret []byte `protobuf:"bytes,7,opt,name=token_secret,json=tokenSecret,proto3,oneof"`
 }
 
+type AccessChange_RestrictCertificate struct {
+	RestrictCertificate string `protobuf:"bytes,8,opt,name=restrict_certificate,json=restrictCertificate,proto3,oneof"`
+}
+
 func (*AccessChange_CreateKey) isAccessChange_Change() {}
 
 func (*AccessChange_RevokeKey) isAccessChange_Change() {}
@@ -675,17 +757,20 @@ func (*AccessChange_RevokeCertificate) isAccessChange_Change() {}
 
 func (*AccessChange_TokenSecret) isAccessChange_Change() {}
 
+func (*AccessChange_RestrictCertificate) isAccessChange_Change() {}
+
 type UpdateAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*AccessChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	TimeoutMs     uint32                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	Lift          []string               `protobuf:"bytes,3,rep,name=lift,proto3" json:"lift,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateAccessRequest) Reset() {
 	*x = UpdateAccessRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[7]
+	mi := &file_annals_goclient_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +782,7 @@ func (x *UpdateAccessRequest) String() string {
 func (*UpdateAccessRequest) ProtoMessage() {}
 
 func (x *UpdateAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[7]
+	mi := &file_annals_goclient_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +795,7 @@ func (x *UpdateAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateAccessRequest.ProtoReflect.Descriptor instead.
 func (*UpdateAccessRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{7}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UpdateAccessRequest) GetChanges() []*AccessChange {
@@ -727,6 +812,13 @@ func (x *UpdateAccessRequest) GetTimeoutMs() uint32 {
 	return 0
 }
 
+func (x *UpdateAccessRequest) GetLift() []string {
+	if x != nil {
+		return x.Lift
+	}
+	return nil
+}
+
 type UpdateAccessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -737,7 +829,7 @@ type UpdateAccessResponse struct {
 
 func (x *UpdateAccessResponse) Reset() {
 	*x = UpdateAccessResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[8]
+	mi := &file_annals_goclient_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +841,7 @@ func (x *UpdateAccessResponse) String() string {
 func (*UpdateAccessResponse) ProtoMessage() {}
 
 func (x *UpdateAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[8]
+	mi := &file_annals_goclient_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +854,7 @@ func (x *UpdateAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateAccessResponse.ProtoReflect.Descriptor instead.
 func (*UpdateAccessResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{8}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UpdateAccessResponse) GetRevision() uint64 {
@@ -787,7 +879,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[9]
+	mi := &file_annals_goclient_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +891,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[9]
+	mi := &file_annals_goclient_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +904,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{9}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{10}
 }
 
 type ListAccessResponse struct {
@@ -824,7 +916,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[10]
+	mi := &file_annals_goclient_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +928,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[10]
+	mi := &file_annals_goclient_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +941,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{10}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListAccessResponse) GetRules() *AccessRules {
@@ -867,7 +959,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[11]
+	mi := &file_annals_goclient_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +971,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[11]
+	mi := &file_annals_goclient_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +984,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{11}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{12}
 }
 
 type WhoAmIResponse struct {
@@ -908,7 +1000,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[12]
+	mi := &file_annals_goclient_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1012,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[12]
+	mi := &file_annals_goclient_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1025,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{12}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WhoAmIResponse) GetPrincipal() string {
@@ -984,7 +1076,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[13]
+	mi := &file_annals_goclient_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1088,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[13]
+	mi := &file_annals_goclient_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1101,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{13}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -1060,7 +1152,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[14]
+	mi := &file_annals_goclient_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1072,7 +1164,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[14]
+	mi := &file_annals_goclient_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1085,7 +1177,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{14}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CheckAccessResponse) GetRole() AccessRole {
@@ -1134,7 +1226,7 @@ type CheckedFact struct {
 
 func (x *CheckedFact) Reset() {
 	*x = CheckedFact{}
-	mi := &file_annals_goclient_access_proto_msgTypes[15]
+	mi := &file_annals_goclient_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1238,7 @@ func (x *CheckedFact) String() string {
 func (*CheckedFact) ProtoMessage() {}
 
 func (x *CheckedFact) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[15]
+	mi := &file_annals_goclient_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1251,7 @@ func (x *CheckedFact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedFact.ProtoReflect.Descriptor instead.
 func (*CheckedFact) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{15}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckedFact) GetFact() string {
@@ -1193,7 +1285,7 @@ type CheckedTransaction struct {
 
 func (x *CheckedTransaction) Reset() {
 	*x = CheckedTransaction{}
-	mi := &file_annals_goclient_access_proto_msgTypes[16]
+	mi := &file_annals_goclient_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1297,7 @@ func (x *CheckedTransaction) String() string {
 func (*CheckedTransaction) ProtoMessage() {}
 
 func (x *CheckedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[16]
+	mi := &file_annals_goclient_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1310,7 @@ func (x *CheckedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedTransaction.ProtoReflect.Descriptor instead.
 func (*CheckedTransaction) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{16}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CheckedTransaction) GetAllowed() bool {
@@ -1248,7 +1340,7 @@ type ForwardedCaller struct {
 
 func (x *ForwardedCaller) Reset() {
 	*x = ForwardedCaller{}
-	mi := &file_annals_goclient_access_proto_msgTypes[17]
+	mi := &file_annals_goclient_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1352,7 @@ func (x *ForwardedCaller) String() string {
 func (*ForwardedCaller) ProtoMessage() {}
 
 func (x *ForwardedCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[17]
+	mi := &file_annals_goclient_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1365,7 @@ func (x *ForwardedCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedCaller.ProtoReflect.Descriptor instead.
 func (*ForwardedCaller) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{17}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ForwardedCaller) GetPrincipal() string {
@@ -1328,14 +1420,18 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
 	"expires_ms\x18\x06 \x01(\x03R\texpiresMs\x12.\n" +
-	"\x06claims\x18\a \x03(\v2\x16.annals.goclient.ClaimR\x06claims\"\xe5\x01\n" +
+	"\x06claims\x18\a \x03(\v2\x16.annals.goclient.ClaimR\x06claims\"\xb3\x02\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12*\n" +
 	"\x04when\x18\x03 \x03(\v2\x16.annals.goclient.ClaimR\x04when\x12/\n" +
 	"\x04role\x18\x04 \x01(\x0e2\x1b.annals.goclient.AccessRoleR\x04role\x12\x1c\n" +
 	"\tdatabases\x18\x05 \x03(\tR\tdatabases\x12/\n" +
-	"\x06policy\x18\x06 \x01(\v2\x17.annals.goclient.PolicyR\x06policy\"P\n" +
+	"\x06policy\x18\x06 \x01(\v2\x17.annals.goclient.PolicyR\x06policy\x12L\n" +
+	"\x11deleted_databases\x18\a \x03(\v2\x1f.annals.goclient.FormerDatabaseR\x10deletedDatabases\"F\n" +
+	"\x0eFormerDatabase\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\fR\vincarnation\"P\n" +
 	"\x06Policy\x12\x12\n" +
 	"\x04read\x18\x01 \x01(\tR\x04read\x12\x14\n" +
 	"\x05write\x18\x02 \x01(\tR\x05write\x12\x1c\n" +
@@ -1344,7 +1440,7 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x12\n" +
 	"\x04note\x18\x02 \x01(\tR\x04note\x12\x1d\n" +
 	"\n" +
-	"revoked_ms\x18\x03 \x01(\x03R\trevokedMs\"\xce\x02\n" +
+	"revoked_ms\x18\x03 \x01(\x03R\trevokedMs\"\x87\x03\n" +
 	"\vAccessRules\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12'\n" +
 	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\x12.\n" +
@@ -1353,7 +1449,8 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\x14revoked_certificates\x18\x05 \x03(\v2#.annals.goclient.RevokedCertificateR\x13revokedCertificates\x12!\n" +
 	"\ftoken_secret\x18\x06 \x01(\fR\vtokenSecret\x12\x1f\n" +
 	"\vstore_owner\x18\a \x01(\fR\n" +
-	"storeOwner\"\x92\x03\n" +
+	"storeOwner\x127\n" +
+	"\x17restricted_certificates\x18\b \x03(\tR\x16restrictedCertificates\"\xc7\x03\n" +
 	"\fAccessChange\x12;\n" +
 	"\n" +
 	"create_key\x18\x01 \x01(\v2\x1a.annals.goclient.AccessKeyH\x00R\tcreateKey\x12\x1f\n" +
@@ -1363,12 +1460,14 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\rreplace_grant\x18\x04 \x01(\v2\x16.annals.goclient.GrantH\x00R\freplaceGrant\x12#\n" +
 	"\fremove_grant\x18\x05 \x01(\tH\x00R\vremoveGrant\x12T\n" +
 	"\x12revoke_certificate\x18\x06 \x01(\v2#.annals.goclient.RevokedCertificateH\x00R\x11revokeCertificate\x12#\n" +
-	"\ftoken_secret\x18\a \x01(\fH\x00R\vtokenSecretB\b\n" +
-	"\x06change\"m\n" +
+	"\ftoken_secret\x18\a \x01(\fH\x00R\vtokenSecret\x123\n" +
+	"\x14restrict_certificate\x18\b \x01(\tH\x00R\x13restrictCertificateB\b\n" +
+	"\x06change\"\x81\x01\n" +
 	"\x13UpdateAccessRequest\x127\n" +
 	"\achanges\x18\x01 \x03(\v2\x1d.annals.goclient.AccessChangeR\achanges\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"L\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12\x12\n" +
+	"\x04lift\x18\x03 \x03(\tR\x04lift\"L\n" +
 	"\x14UpdateAccessResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\bR\achanged\"\x13\n" +
@@ -1438,63 +1537,65 @@ func file_annals_goclient_access_proto_rawDescGZIP() []byte {
 }
 
 var file_annals_goclient_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_annals_goclient_access_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_annals_goclient_access_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_annals_goclient_access_proto_goTypes = []any{
 	(AccessRole)(0),              // 0: annals.goclient.AccessRole
 	(*Claim)(nil),                // 1: annals.goclient.Claim
 	(*AccessKey)(nil),            // 2: annals.goclient.AccessKey
 	(*Grant)(nil),                // 3: annals.goclient.Grant
-	(*Policy)(nil),               // 4: annals.goclient.Policy
-	(*RevokedCertificate)(nil),   // 5: annals.goclient.RevokedCertificate
-	(*AccessRules)(nil),          // 6: annals.goclient.AccessRules
-	(*AccessChange)(nil),         // 7: annals.goclient.AccessChange
-	(*UpdateAccessRequest)(nil),  // 8: annals.goclient.UpdateAccessRequest
-	(*UpdateAccessResponse)(nil), // 9: annals.goclient.UpdateAccessResponse
-	(*ListAccessRequest)(nil),    // 10: annals.goclient.ListAccessRequest
-	(*ListAccessResponse)(nil),   // 11: annals.goclient.ListAccessResponse
-	(*WhoAmIRequest)(nil),        // 12: annals.goclient.WhoAmIRequest
-	(*WhoAmIResponse)(nil),       // 13: annals.goclient.WhoAmIResponse
-	(*CheckAccessRequest)(nil),   // 14: annals.goclient.CheckAccessRequest
-	(*CheckAccessResponse)(nil),  // 15: annals.goclient.CheckAccessResponse
-	(*CheckedFact)(nil),          // 16: annals.goclient.CheckedFact
-	(*CheckedTransaction)(nil),   // 17: annals.goclient.CheckedTransaction
-	(*ForwardedCaller)(nil),      // 18: annals.goclient.ForwardedCaller
+	(*FormerDatabase)(nil),       // 4: annals.goclient.FormerDatabase
+	(*Policy)(nil),               // 5: annals.goclient.Policy
+	(*RevokedCertificate)(nil),   // 6: annals.goclient.RevokedCertificate
+	(*AccessRules)(nil),          // 7: annals.goclient.AccessRules
+	(*AccessChange)(nil),         // 8: annals.goclient.AccessChange
+	(*UpdateAccessRequest)(nil),  // 9: annals.goclient.UpdateAccessRequest
+	(*UpdateAccessResponse)(nil), // 10: annals.goclient.UpdateAccessResponse
+	(*ListAccessRequest)(nil),    // 11: annals.goclient.ListAccessRequest
+	(*ListAccessResponse)(nil),   // 12: annals.goclient.ListAccessResponse
+	(*WhoAmIRequest)(nil),        // 13: annals.goclient.WhoAmIRequest
+	(*WhoAmIResponse)(nil),       // 14: annals.goclient.WhoAmIResponse
+	(*CheckAccessRequest)(nil),   // 15: annals.goclient.CheckAccessRequest
+	(*CheckAccessResponse)(nil),  // 16: annals.goclient.CheckAccessResponse
+	(*CheckedFact)(nil),          // 17: annals.goclient.CheckedFact
+	(*CheckedTransaction)(nil),   // 18: annals.goclient.CheckedTransaction
+	(*ForwardedCaller)(nil),      // 19: annals.goclient.ForwardedCaller
 }
 var file_annals_goclient_access_proto_depIdxs = []int32{
 	1,  // 0: annals.goclient.AccessKey.claims:type_name -> annals.goclient.Claim
 	1,  // 1: annals.goclient.Grant.when:type_name -> annals.goclient.Claim
 	0,  // 2: annals.goclient.Grant.role:type_name -> annals.goclient.AccessRole
-	4,  // 3: annals.goclient.Grant.policy:type_name -> annals.goclient.Policy
-	2,  // 4: annals.goclient.AccessRules.keys:type_name -> annals.goclient.AccessKey
-	3,  // 5: annals.goclient.AccessRules.grants:type_name -> annals.goclient.Grant
-	5,  // 6: annals.goclient.AccessRules.revoked_certificates:type_name -> annals.goclient.RevokedCertificate
-	2,  // 7: annals.goclient.AccessChange.create_key:type_name -> annals.goclient.AccessKey
-	3,  // 8: annals.goclient.AccessChange.create_grant:type_name -> annals.goclient.Grant
-	3,  // 9: annals.goclient.AccessChange.replace_grant:type_name -> annals.goclient.Grant
-	5,  // 10: annals.goclient.AccessChange.revoke_certificate:type_name -> annals.goclient.RevokedCertificate
-	7,  // 11: annals.goclient.UpdateAccessRequest.changes:type_name -> annals.goclient.AccessChange
-	6,  // 12: annals.goclient.ListAccessResponse.rules:type_name -> annals.goclient.AccessRules
-	1,  // 13: annals.goclient.WhoAmIResponse.claims:type_name -> annals.goclient.Claim
-	3,  // 14: annals.goclient.WhoAmIResponse.grants:type_name -> annals.goclient.Grant
-	1,  // 15: annals.goclient.CheckAccessRequest.claims:type_name -> annals.goclient.Claim
-	0,  // 16: annals.goclient.CheckAccessResponse.role:type_name -> annals.goclient.AccessRole
-	3,  // 17: annals.goclient.CheckAccessResponse.grants:type_name -> annals.goclient.Grant
-	16, // 18: annals.goclient.CheckAccessResponse.facts:type_name -> annals.goclient.CheckedFact
-	17, // 19: annals.goclient.CheckAccessResponse.transaction:type_name -> annals.goclient.CheckedTransaction
-	1,  // 20: annals.goclient.ForwardedCaller.claims:type_name -> annals.goclient.Claim
-	12, // 21: annals.goclient.AccessService.WhoAmI:input_type -> annals.goclient.WhoAmIRequest
-	8,  // 22: annals.goclient.AccessService.UpdateAccess:input_type -> annals.goclient.UpdateAccessRequest
-	10, // 23: annals.goclient.AccessService.ListAccess:input_type -> annals.goclient.ListAccessRequest
-	14, // 24: annals.goclient.AccessService.CheckAccess:input_type -> annals.goclient.CheckAccessRequest
-	13, // 25: annals.goclient.AccessService.WhoAmI:output_type -> annals.goclient.WhoAmIResponse
-	9,  // 26: annals.goclient.AccessService.UpdateAccess:output_type -> annals.goclient.UpdateAccessResponse
-	11, // 27: annals.goclient.AccessService.ListAccess:output_type -> annals.goclient.ListAccessResponse
-	15, // 28: annals.goclient.AccessService.CheckAccess:output_type -> annals.goclient.CheckAccessResponse
-	25, // [25:29] is the sub-list for method output_type
-	21, // [21:25] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	5,  // 3: annals.goclient.Grant.policy:type_name -> annals.goclient.Policy
+	4,  // 4: annals.goclient.Grant.deleted_databases:type_name -> annals.goclient.FormerDatabase
+	2,  // 5: annals.goclient.AccessRules.keys:type_name -> annals.goclient.AccessKey
+	3,  // 6: annals.goclient.AccessRules.grants:type_name -> annals.goclient.Grant
+	6,  // 7: annals.goclient.AccessRules.revoked_certificates:type_name -> annals.goclient.RevokedCertificate
+	2,  // 8: annals.goclient.AccessChange.create_key:type_name -> annals.goclient.AccessKey
+	3,  // 9: annals.goclient.AccessChange.create_grant:type_name -> annals.goclient.Grant
+	3,  // 10: annals.goclient.AccessChange.replace_grant:type_name -> annals.goclient.Grant
+	6,  // 11: annals.goclient.AccessChange.revoke_certificate:type_name -> annals.goclient.RevokedCertificate
+	8,  // 12: annals.goclient.UpdateAccessRequest.changes:type_name -> annals.goclient.AccessChange
+	7,  // 13: annals.goclient.ListAccessResponse.rules:type_name -> annals.goclient.AccessRules
+	1,  // 14: annals.goclient.WhoAmIResponse.claims:type_name -> annals.goclient.Claim
+	3,  // 15: annals.goclient.WhoAmIResponse.grants:type_name -> annals.goclient.Grant
+	1,  // 16: annals.goclient.CheckAccessRequest.claims:type_name -> annals.goclient.Claim
+	0,  // 17: annals.goclient.CheckAccessResponse.role:type_name -> annals.goclient.AccessRole
+	3,  // 18: annals.goclient.CheckAccessResponse.grants:type_name -> annals.goclient.Grant
+	17, // 19: annals.goclient.CheckAccessResponse.facts:type_name -> annals.goclient.CheckedFact
+	18, // 20: annals.goclient.CheckAccessResponse.transaction:type_name -> annals.goclient.CheckedTransaction
+	1,  // 21: annals.goclient.ForwardedCaller.claims:type_name -> annals.goclient.Claim
+	13, // 22: annals.goclient.AccessService.WhoAmI:input_type -> annals.goclient.WhoAmIRequest
+	9,  // 23: annals.goclient.AccessService.UpdateAccess:input_type -> annals.goclient.UpdateAccessRequest
+	11, // 24: annals.goclient.AccessService.ListAccess:input_type -> annals.goclient.ListAccessRequest
+	15, // 25: annals.goclient.AccessService.CheckAccess:input_type -> annals.goclient.CheckAccessRequest
+	14, // 26: annals.goclient.AccessService.WhoAmI:output_type -> annals.goclient.WhoAmIResponse
+	10, // 27: annals.goclient.AccessService.UpdateAccess:output_type -> annals.goclient.UpdateAccessResponse
+	12, // 28: annals.goclient.AccessService.ListAccess:output_type -> annals.goclient.ListAccessResponse
+	16, // 29: annals.goclient.AccessService.CheckAccess:output_type -> annals.goclient.CheckAccessResponse
+	26, // [26:30] is the sub-list for method output_type
+	22, // [22:26] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_access_proto_init() }
@@ -1502,7 +1603,7 @@ func file_annals_goclient_access_proto_init() {
 	if File_annals_goclient_access_proto != nil {
 		return
 	}
-	file_annals_goclient_access_proto_msgTypes[6].OneofWrappers = []any{
+	file_annals_goclient_access_proto_msgTypes[7].OneofWrappers = []any{
 		(*AccessChange_CreateKey)(nil),
 		(*AccessChange_RevokeKey)(nil),
 		(*AccessChange_CreateGrant)(nil),
@@ -1510,6 +1611,7 @@ func file_annals_goclient_access_proto_init() {
 		(*AccessChange_RemoveGrant)(nil),
 		(*AccessChange_RevokeCertificate)(nil),
 		(*AccessChange_TokenSecret)(nil),
+		(*AccessChange_RestrictCertificate)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1517,7 +1619,7 @@ func file_annals_goclient_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_annals_goclient_access_proto_rawDesc), len(file_annals_goclient_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -163,6 +163,9 @@ const (
 	ErrorCode_ERROR_CODE_NOT_REVERTIBLE             ErrorCode = 136
 	ErrorCode_ERROR_CODE_STRICT_WARNING             ErrorCode = 137
 	ErrorCode_ERROR_CODE_TRUNCATED_READ             ErrorCode = 138
+	ErrorCode_ERROR_CODE_CALL_CONFLICT              ErrorCode = 139
+	ErrorCode_ERROR_CODE_ACCESS_WIDENED             ErrorCode = 140
+	ErrorCode_ERROR_CODE_BACKUP_INCOMPLETE          ErrorCode = 141
 )
 
 // Enum value maps for ErrorCode.
@@ -307,6 +310,9 @@ var (
 		136: "ERROR_CODE_NOT_REVERTIBLE",
 		137: "ERROR_CODE_STRICT_WARNING",
 		138: "ERROR_CODE_TRUNCATED_READ",
+		139: "ERROR_CODE_CALL_CONFLICT",
+		140: "ERROR_CODE_ACCESS_WIDENED",
+		141: "ERROR_CODE_BACKUP_INCOMPLETE",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                0,
@@ -448,6 +454,9 @@ var (
 		"ERROR_CODE_NOT_REVERTIBLE":             136,
 		"ERROR_CODE_STRICT_WARNING":             137,
 		"ERROR_CODE_TRUNCATED_READ":             138,
+		"ERROR_CODE_CALL_CONFLICT":              139,
+		"ERROR_CODE_ACCESS_WIDENED":             140,
+		"ERROR_CODE_BACKUP_INCOMPLETE":          141,
 	}
 )
 
@@ -482,7 +491,7 @@ var File_annals_goclient_error_code_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_error_code_proto_rawDesc = "" +
 	"\n" +
-	" annals/goclient/error_code.proto\x12\x0fannals.goclient*\x81#\n" +
+	" annals/goclient/error_code.proto\x12\x0fannals.goclient*\xe3#\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ERROR_CODE_NOT_LEADER\x10\x01\x12\x1a\n" +
@@ -623,7 +632,10 @@ const file_annals_goclient_error_code_proto_rawDesc = "" +
 	"\x1aERROR_CODE_REVERT_CONFLICT\x10\x87\x01\x12\x1e\n" +
 	"\x19ERROR_CODE_NOT_REVERTIBLE\x10\x88\x01\x12\x1e\n" +
 	"\x19ERROR_CODE_STRICT_WARNING\x10\x89\x01\x12\x1e\n" +
-	"\x19ERROR_CODE_TRUNCATED_READ\x10\x8a\x01B\x1a\n" +
+	"\x19ERROR_CODE_TRUNCATED_READ\x10\x8a\x01\x12\x1d\n" +
+	"\x18ERROR_CODE_CALL_CONFLICT\x10\x8b\x01\x12\x1e\n" +
+	"\x19ERROR_CODE_ACCESS_WIDENED\x10\x8c\x01\x12!\n" +
+	"\x1cERROR_CODE_BACKUP_INCOMPLETE\x10\x8d\x01B\x1a\n" +
 	"\tannals.v1P\x01Z\vinternal/pbb\x06proto3"
 
 var (

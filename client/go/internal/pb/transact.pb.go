@@ -22,19 +22,20 @@ const (
 )
 
 type TransactRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Database      string                 `protobuf:"bytes,1,opt,name=database,proto3" json:"database,omitempty"`
-	Incarnation   []byte                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	TxId          []byte                 `protobuf:"bytes,3,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
-	TxData        string                 `protobuf:"bytes,4,opt,name=tx_data,json=txData,proto3" json:"tx_data,omitempty"`
-	TimeoutMs     uint32                 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	OmitDatoms    bool                   `protobuf:"varint,6,opt,name=omit_datoms,json=omitDatoms,proto3" json:"omit_datoms,omitempty"`
-	Data          *TransactionData       `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
-	AnswerBytes   uint32                 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
-	Caller        []byte                 `protobuf:"bytes,9,opt,name=caller,proto3" json:"caller,omitempty"`
-	Resent        bool                   `protobuf:"varint,10,opt,name=resent,proto3" json:"resent,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Database          string                 `protobuf:"bytes,1,opt,name=database,proto3" json:"database,omitempty"`
+	Incarnation       []byte                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	TxId              []byte                 `protobuf:"bytes,3,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	TxData            string                 `protobuf:"bytes,4,opt,name=tx_data,json=txData,proto3" json:"tx_data,omitempty"`
+	TimeoutMs         uint32                 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	OmitDatoms        bool                   `protobuf:"varint,6,opt,name=omit_datoms,json=omitDatoms,proto3" json:"omit_datoms,omitempty"`
+	Data              *TransactionData       `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
+	AnswerBytes       uint32                 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
+	Caller            []byte                 `protobuf:"bytes,9,opt,name=caller,proto3" json:"caller,omitempty"`
+	Resent            bool                   `protobuf:"varint,10,opt,name=resent,proto3" json:"resent,omitempty"`
+	CompatibleDialect bool                   `protobuf:"varint,11,opt,name=compatible_dialect,json=compatibleDialect,proto3" json:"compatible_dialect,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TransactRequest) Reset() {
@@ -133,6 +134,13 @@ func (x *TransactRequest) GetCaller() []byte {
 func (x *TransactRequest) GetResent() bool {
 	if x != nil {
 		return x.Resent
+	}
+	return false
+}
+
+func (x *TransactRequest) GetCompatibleDialect() bool {
+	if x != nil {
+		return x.CompatibleDialect
 	}
 	return false
 }
@@ -837,7 +845,7 @@ var File_annals_goclient_transact_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_transact_proto_rawDesc = "" +
 	"\n" +
-	"\x1eannals/goclient/transact.proto\x12\x0fannals.goclient\x1a\x1cannals/goclient/common.proto\"\xc6\x02\n" +
+	"\x1eannals/goclient/transact.proto\x12\x0fannals.goclient\x1a\x1cannals/goclient/common.proto\"\xf5\x02\n" +
 	"\x0fTransactRequest\x12\x1a\n" +
 	"\bdatabase\x18\x01 \x01(\tR\bdatabase\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12\x13\n" +
@@ -851,7 +859,8 @@ const file_annals_goclient_transact_proto_rawDesc = "" +
 	"\fanswer_bytes\x18\b \x01(\rR\vanswerBytes\x12\x16\n" +
 	"\x06caller\x18\t \x01(\fR\x06caller\x12\x16\n" +
 	"\x06resent\x18\n" +
-	" \x01(\bR\x06resent\"j\n" +
+	" \x01(\bR\x06resent\x12-\n" +
+	"\x12compatible_dialect\x18\v \x01(\bR\x11compatibleDialect\"j\n" +
 	"\x10TransactResponse\x12:\n" +
 	"\x06report\x18\x01 \x01(\v2\".annals.goclient.TransactionReportR\x06report\x12\x1a\n" +
 	"\breplayed\x18\x02 \x01(\bR\breplayed\"d\n" +

@@ -45,20 +45,30 @@ class AccessKey(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[str] = ..., sha256: _Optional[bytes] = ..., principal: _Optional[str] = ..., created_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ...) -> None: ...
 
 class Grant(_message.Message):
-    __slots__ = ("name", "principal", "when", "role", "databases", "policy")
+    __slots__ = ("name", "principal", "when", "role", "databases", "policy", "deleted_databases")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     WHEN_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
     DATABASES_FIELD_NUMBER: _ClassVar[int]
     POLICY_FIELD_NUMBER: _ClassVar[int]
+    DELETED_DATABASES_FIELD_NUMBER: _ClassVar[int]
     name: str
     principal: str
     when: _containers.RepeatedCompositeFieldContainer[Claim]
     role: AccessRole
     databases: _containers.RepeatedScalarFieldContainer[str]
     policy: Policy
-    def __init__(self, name: _Optional[str] = ..., principal: _Optional[str] = ..., when: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., role: _Optional[_Union[AccessRole, str]] = ..., databases: _Optional[_Iterable[str]] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ...) -> None: ...
+    deleted_databases: _containers.RepeatedCompositeFieldContainer[FormerDatabase]
+    def __init__(self, name: _Optional[str] = ..., principal: _Optional[str] = ..., when: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., role: _Optional[_Union[AccessRole, str]] = ..., databases: _Optional[_Iterable[str]] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., deleted_databases: _Optional[_Iterable[_Union[FormerDatabase, _Mapping]]] = ...) -> None: ...
+
+class FormerDatabase(_message.Message):
+    __slots__ = ("name", "incarnation")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    incarnation: bytes
+    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[bytes] = ...) -> None: ...
 
 class Policy(_message.Message):
     __slots__ = ("read", "write", "functions")
@@ -81,7 +91,7 @@ class RevokedCertificate(_message.Message):
     def __init__(self, serial: _Optional[str] = ..., note: _Optional[str] = ..., revoked_ms: _Optional[int] = ...) -> None: ...
 
 class AccessRules(_message.Message):
-    __slots__ = ("revision", "cluster_version", "keys", "grants", "revoked_certificates", "token_secret", "store_owner")
+    __slots__ = ("revision", "cluster_version", "keys", "grants", "revoked_certificates", "token_secret", "store_owner", "restricted_certificates")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
@@ -89,6 +99,7 @@ class AccessRules(_message.Message):
     REVOKED_CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     TOKEN_SECRET_FIELD_NUMBER: _ClassVar[int]
     STORE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    RESTRICTED_CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     revision: int
     cluster_version: int
     keys: _containers.RepeatedCompositeFieldContainer[AccessKey]
@@ -96,10 +107,11 @@ class AccessRules(_message.Message):
     revoked_certificates: _containers.RepeatedCompositeFieldContainer[RevokedCertificate]
     token_secret: bytes
     store_owner: bytes
-    def __init__(self, revision: _Optional[int] = ..., cluster_version: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[AccessKey, _Mapping]]] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., revoked_certificates: _Optional[_Iterable[_Union[RevokedCertificate, _Mapping]]] = ..., token_secret: _Optional[bytes] = ..., store_owner: _Optional[bytes] = ...) -> None: ...
+    restricted_certificates: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, revision: _Optional[int] = ..., cluster_version: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[AccessKey, _Mapping]]] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., revoked_certificates: _Optional[_Iterable[_Union[RevokedCertificate, _Mapping]]] = ..., token_secret: _Optional[bytes] = ..., store_owner: _Optional[bytes] = ..., restricted_certificates: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AccessChange(_message.Message):
-    __slots__ = ("create_key", "revoke_key", "create_grant", "replace_grant", "remove_grant", "revoke_certificate", "token_secret")
+    __slots__ = ("create_key", "revoke_key", "create_grant", "replace_grant", "remove_grant", "revoke_certificate", "token_secret", "restrict_certificate")
     CREATE_KEY_FIELD_NUMBER: _ClassVar[int]
     REVOKE_KEY_FIELD_NUMBER: _ClassVar[int]
     CREATE_GRANT_FIELD_NUMBER: _ClassVar[int]
@@ -107,6 +119,7 @@ class AccessChange(_message.Message):
     REMOVE_GRANT_FIELD_NUMBER: _ClassVar[int]
     REVOKE_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     TOKEN_SECRET_FIELD_NUMBER: _ClassVar[int]
+    RESTRICT_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     create_key: AccessKey
     revoke_key: str
     create_grant: Grant
@@ -114,15 +127,18 @@ class AccessChange(_message.Message):
     remove_grant: str
     revoke_certificate: RevokedCertificate
     token_secret: bytes
-    def __init__(self, create_key: _Optional[_Union[AccessKey, _Mapping]] = ..., revoke_key: _Optional[str] = ..., create_grant: _Optional[_Union[Grant, _Mapping]] = ..., replace_grant: _Optional[_Union[Grant, _Mapping]] = ..., remove_grant: _Optional[str] = ..., revoke_certificate: _Optional[_Union[RevokedCertificate, _Mapping]] = ..., token_secret: _Optional[bytes] = ...) -> None: ...
+    restrict_certificate: str
+    def __init__(self, create_key: _Optional[_Union[AccessKey, _Mapping]] = ..., revoke_key: _Optional[str] = ..., create_grant: _Optional[_Union[Grant, _Mapping]] = ..., replace_grant: _Optional[_Union[Grant, _Mapping]] = ..., remove_grant: _Optional[str] = ..., revoke_certificate: _Optional[_Union[RevokedCertificate, _Mapping]] = ..., token_secret: _Optional[bytes] = ..., restrict_certificate: _Optional[str] = ...) -> None: ...
 
 class UpdateAccessRequest(_message.Message):
-    __slots__ = ("changes", "timeout_ms")
+    __slots__ = ("changes", "timeout_ms", "lift")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    LIFT_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[AccessChange]
     timeout_ms: int
-    def __init__(self, changes: _Optional[_Iterable[_Union[AccessChange, _Mapping]]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    lift: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, changes: _Optional[_Iterable[_Union[AccessChange, _Mapping]]] = ..., timeout_ms: _Optional[int] = ..., lift: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateAccessResponse(_message.Message):
     __slots__ = ("revision", "changed")

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from annalsdb._proto import common_pb2 as annals_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x18\x61nnals/v1/transact.proto\x12\tannals.v1\x1a\x16\x61nnals/v1/common.proto\"\xe1\x01\n\x0fTransactRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\r\n\x05tx_id\x18\x03 \x01(\x0c\x12\x0f\n\x07tx_data\x18\x04 \x01(\t\x12\x12\n\ntimeout_ms\x18\x05 \x01(\r\x12\x13\n\x0bomit_datoms\x18\x06 \x01(\x08\x12(\n\x04\x64\x61ta\x18\x07 \x01(\x0b\x32\x1a.annals.v1.TransactionData\x12\x14\n\x0c\x61nswer_bytes\x18\x08 \x01(\r\x12\x0e\n\x06\x63\x61ller\x18\t \x01(\x0c\x12\x0e\n\x06resent\x18\n \x01(\x08\"R\n\x10TransactResponse\x12,\n\x06report\x18\x01 \x01(\x0b\x32\x1c.annals.v1.TransactionReport\x12\x10\n\x08replayed\x18\x02 \x01(\x08\"G\n\x0fTxStatusRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\r\n\x05tx_id\x18\x03 \x01(\x0c\"P\n\x10TxStatusResponse\x12\x0e\n\x01t\x18\x01 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\x11\n\tin_flight\x18\x03 \x01(\x08\x42\x04\n\x02_t\"\x8a\x01\n\x15TransactStreamRequest\x12/\n\x05start\x18\x01 \x01(\x0b\x32\x1e.annals.v1.TransactStreamStartH\x00\x12\x35\n\x0btransaction\x18\x02 \x01(\x0b\x32\x1e.annals.v1.StreamedTransactionH\x00\x42\t\n\x07request\"\x8d\x01\n\x13TransactStreamStart\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\x13\n\x0bomit_datoms\x18\x03 \x01(\x08\x12\x14\n\x0c\x61nswer_bytes\x18\x04 \x01(\r\x12\x0e\n\x06seen_t\x18\x05 \x01(\x04\x12\x14\n\x0cseen_lineage\x18\x06 \x01(\x0c\"\x84\x01\n\x13StreamedTransaction\x12\r\n\x05tx_id\x18\x01 \x01(\x0c\x12\x0f\n\x07tx_data\x18\x02 \x01(\t\x12(\n\x04\x64\x61ta\x18\x03 \x01(\x0b\x32\x1a.annals.v1.TransactionData\x12\x13\n\x0btraceparent\x18\x04 \x01(\t\x12\x0e\n\x06resent\x18\x05 \x01(\x08\"H\n\x16TransactStreamResponse\x12.\n\tcommitted\x18\x01 \x01(\x0b\x32\x1b.annals.v1.TransactResponse\"K\n\x13TransactManyRequest\x12\x34\n\x0ctransactions\x18\x01 \x03(\x0b\x32\x1e.annals.v1.NumberedTransaction\"g\n\x13NumberedTransaction\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12+\n\x07request\x18\x02 \x01(\x0b\x32\x1a.annals.v1.TransactRequest\x12\x13\n\x0btraceparent\x18\x03 \x01(\t\"D\n\x14TransactManyResponse\x12,\n\x08outcomes\x18\x01 \x03(\x0b\x32\x1a.annals.v1.NumberedOutcome\"q\n\x0fNumberedOutcome\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x30\n\tcommitted\x18\x02 \x01(\x0b\x32\x1b.annals.v1.TransactResponseH\x00\x12\x11\n\x07refused\x18\x03 \x01(\x0cH\x00\x42\t\n\x07outcome2\xcb\x02\n\x0fTransactService\x12\x43\n\x08Transact\x12\x1a.annals.v1.TransactRequest\x1a\x1b.annals.v1.TransactResponse\x12\x43\n\x08TxStatus\x12\x1a.annals.v1.TxStatusRequest\x1a\x1b.annals.v1.TxStatusResponse\x12Y\n\x0eTransactStream\x12 .annals.v1.TransactStreamRequest\x1a!.annals.v1.TransactStreamResponse(\x01\x30\x01\x12S\n\x0cTransactMany\x12\x1e.annals.v1.TransactManyRequest\x1a\x1f.annals.v1.TransactManyResponse(\x01\x30\x01\x42!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x18\x61nnals/v1/transact.proto\x12\tannals.v1\x1a\x16\x61nnals/v1/common.proto\"\xfd\x01\n\x0fTransactRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\r\n\x05tx_id\x18\x03 \x01(\x0c\x12\x0f\n\x07tx_data\x18\x04 \x01(\t\x12\x12\n\ntimeout_ms\x18\x05 \x01(\r\x12\x13\n\x0bomit_datoms\x18\x06 \x01(\x08\x12(\n\x04\x64\x61ta\x18\x07 \x01(\x0b\x32\x1a.annals.v1.TransactionData\x12\x14\n\x0c\x61nswer_bytes\x18\x08 \x01(\r\x12\x0e\n\x06\x63\x61ller\x18\t \x01(\x0c\x12\x0e\n\x06resent\x18\n \x01(\x08\x12\x1a\n\x12\x63ompatible_dialect\x18\x0b \x01(\x08\"R\n\x10TransactResponse\x12,\n\x06report\x18\x01 \x01(\x0b\x32\x1c.annals.v1.TransactionReport\x12\x10\n\x08replayed\x18\x02 \x01(\x08\"G\n\x0fTxStatusRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\r\n\x05tx_id\x18\x03 \x01(\x0c\"P\n\x10TxStatusResponse\x12\x0e\n\x01t\x18\x01 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\x11\n\tin_flight\x18\x03 \x01(\x08\x42\x04\n\x02_t\"\x8a\x01\n\x15TransactStreamRequest\x12/\n\x05start\x18\x01 \x01(\x0b\x32\x1e.annals.v1.TransactStreamStartH\x00\x12\x35\n\x0btransaction\x18\x02 \x01(\x0b\x32\x1e.annals.v1.StreamedTransactionH\x00\x42\t\n\x07request\"\x8d\x01\n\x13TransactStreamStart\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\x13\n\x0bomit_datoms\x18\x03 \x01(\x08\x12\x14\n\x0c\x61nswer_bytes\x18\x04 \x01(\r\x12\x0e\n\x06seen_t\x18\x05 \x01(\x04\x12\x14\n\x0cseen_lineage\x18\x06 \x01(\x0c\"\x84\x01\n\x13StreamedTransaction\x12\r\n\x05tx_id\x18\x01 \x01(\x0c\x12\x0f\n\x07tx_data\x18\x02 \x01(\t\x12(\n\x04\x64\x61ta\x18\x03 \x01(\x0b\x32\x1a.annals.v1.TransactionData\x12\x13\n\x0btraceparent\x18\x04 \x01(\t\x12\x0e\n\x06resent\x18\x05 \x01(\x08\"H\n\x16TransactStreamResponse\x12.\n\tcommitted\x18\x01 \x01(\x0b\x32\x1b.annals.v1.TransactResponse\"K\n\x13TransactManyRequest\x12\x34\n\x0ctransactions\x18\x01 \x03(\x0b\x32\x1e.annals.v1.NumberedTransaction\"g\n\x13NumberedTransaction\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12+\n\x07request\x18\x02 \x01(\x0b\x32\x1a.annals.v1.TransactRequest\x12\x13\n\x0btraceparent\x18\x03 \x01(\t\"D\n\x14TransactManyResponse\x12,\n\x08outcomes\x18\x01 \x03(\x0b\x32\x1a.annals.v1.NumberedOutcome\"q\n\x0fNumberedOutcome\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x30\n\tcommitted\x18\x02 \x01(\x0b\x32\x1b.annals.v1.TransactResponseH\x00\x12\x11\n\x07refused\x18\x03 \x01(\x0cH\x00\x42\t\n\x07outcome2\xcb\x02\n\x0fTransactService\x12\x43\n\x08Transact\x12\x1a.annals.v1.TransactRequest\x1a\x1b.annals.v1.TransactResponse\x12\x43\n\x08TxStatus\x12\x1a.annals.v1.TxStatusRequest\x1a\x1b.annals.v1.TxStatusResponse\x12Y\n\x0eTransactStream\x12 .annals.v1.TransactStreamRequest\x1a!.annals.v1.TransactStreamResponse(\x01\x30\x01\x12S\n\x0cTransactMany\x12\x1e.annals.v1.TransactManyRequest\x1a\x1f.annals.v1.TransactManyResponse(\x01\x30\x01\x42!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,29 +34,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
   _globals['_TRANSACTREQUEST']._serialized_start=64
-  _globals['_TRANSACTREQUEST']._serialized_end=289
-  _globals['_TRANSACTRESPONSE']._serialized_start=291
-  _globals['_TRANSACTRESPONSE']._serialized_end=373
-  _globals['_TXSTATUSREQUEST']._serialized_start=375
-  _globals['_TXSTATUSREQUEST']._serialized_end=446
-  _globals['_TXSTATUSRESPONSE']._serialized_start=448
-  _globals['_TXSTATUSRESPONSE']._serialized_end=528
-  _globals['_TRANSACTSTREAMREQUEST']._serialized_start=531
-  _globals['_TRANSACTSTREAMREQUEST']._serialized_end=669
-  _globals['_TRANSACTSTREAMSTART']._serialized_start=672
-  _globals['_TRANSACTSTREAMSTART']._serialized_end=813
-  _globals['_STREAMEDTRANSACTION']._serialized_start=816
-  _globals['_STREAMEDTRANSACTION']._serialized_end=948
-  _globals['_TRANSACTSTREAMRESPONSE']._serialized_start=950
-  _globals['_TRANSACTSTREAMRESPONSE']._serialized_end=1022
-  _globals['_TRANSACTMANYREQUEST']._serialized_start=1024
-  _globals['_TRANSACTMANYREQUEST']._serialized_end=1099
-  _globals['_NUMBEREDTRANSACTION']._serialized_start=1101
-  _globals['_NUMBEREDTRANSACTION']._serialized_end=1204
-  _globals['_TRANSACTMANYRESPONSE']._serialized_start=1206
-  _globals['_TRANSACTMANYRESPONSE']._serialized_end=1274
-  _globals['_NUMBEREDOUTCOME']._serialized_start=1276
-  _globals['_NUMBEREDOUTCOME']._serialized_end=1389
-  _globals['_TRANSACTSERVICE']._serialized_start=1392
-  _globals['_TRANSACTSERVICE']._serialized_end=1723
+  _globals['_TRANSACTREQUEST']._serialized_end=317
+  _globals['_TRANSACTRESPONSE']._serialized_start=319
+  _globals['_TRANSACTRESPONSE']._serialized_end=401
+  _globals['_TXSTATUSREQUEST']._serialized_start=403
+  _globals['_TXSTATUSREQUEST']._serialized_end=474
+  _globals['_TXSTATUSRESPONSE']._serialized_start=476
+  _globals['_TXSTATUSRESPONSE']._serialized_end=556
+  _globals['_TRANSACTSTREAMREQUEST']._serialized_start=559
+  _globals['_TRANSACTSTREAMREQUEST']._serialized_end=697
+  _globals['_TRANSACTSTREAMSTART']._serialized_start=700
+  _globals['_TRANSACTSTREAMSTART']._serialized_end=841
+  _globals['_STREAMEDTRANSACTION']._serialized_start=844
+  _globals['_STREAMEDTRANSACTION']._serialized_end=976
+  _globals['_TRANSACTSTREAMRESPONSE']._serialized_start=978
+  _globals['_TRANSACTSTREAMRESPONSE']._serialized_end=1050
+  _globals['_TRANSACTMANYREQUEST']._serialized_start=1052
+  _globals['_TRANSACTMANYREQUEST']._serialized_end=1127
+  _globals['_NUMBEREDTRANSACTION']._serialized_start=1129
+  _globals['_NUMBEREDTRANSACTION']._serialized_end=1232
+  _globals['_TRANSACTMANYRESPONSE']._serialized_start=1234
+  _globals['_TRANSACTMANYRESPONSE']._serialized_end=1302
+  _globals['_NUMBEREDOUTCOME']._serialized_start=1304
+  _globals['_NUMBEREDOUTCOME']._serialized_end=1417
+  _globals['_TRANSACTSERVICE']._serialized_start=1420
+  _globals['_TRANSACTSERVICE']._serialized_end=1751
 # @@protoc_insertion_point(module_scope)

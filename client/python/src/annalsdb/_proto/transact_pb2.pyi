@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class TransactRequest(_message.Message):
-    __slots__ = ("database", "incarnation", "tx_id", "tx_data", "timeout_ms", "omit_datoms", "data", "answer_bytes", "caller", "resent")
+    __slots__ = ("database", "incarnation", "tx_id", "tx_data", "timeout_ms", "omit_datoms", "data", "answer_bytes", "caller", "resent", "compatible_dialect")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     TX_ID_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class TransactRequest(_message.Message):
     ANSWER_BYTES_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
     RESENT_FIELD_NUMBER: _ClassVar[int]
+    COMPATIBLE_DIALECT_FIELD_NUMBER: _ClassVar[int]
     database: str
     incarnation: bytes
     tx_id: bytes
@@ -29,7 +30,8 @@ class TransactRequest(_message.Message):
     answer_bytes: int
     caller: bytes
     resent: bool
-    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ..., resent: _Optional[bool] = ...) -> None: ...
+    compatible_dialect: bool
+    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ..., resent: _Optional[bool] = ..., compatible_dialect: _Optional[bool] = ...) -> None: ...
 
 class TransactResponse(_message.Message):
     __slots__ = ("report", "replayed")

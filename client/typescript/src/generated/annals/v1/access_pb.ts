@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/access.proto.
  */
 export const file_annals_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("ChZhbm5hbHMvdjEvYWNjZXNzLnByb3RvEglhbm5hbHMudjEiIgoFQ2xhaW0SDAoEbmFtZRgBIAEoCRILCgNlZG4YAiABKAkikgEKCUFjY2Vzc0tleRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgJEg4KBnNoYTI1NhgDIAEoDBIRCglwcmluY2lwYWwYBCABKAkSEgoKY3JlYXRlZF9tcxgFIAEoAxISCgpleHBpcmVzX21zGAYgASgDEiAKBmNsYWltcxgHIAMoCzIQLmFubmFscy52MS5DbGFpbSKjAQoFR3JhbnQSDAoEbmFtZRgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSHgoEd2hlbhgDIAMoCzIQLmFubmFscy52MS5DbGFpbRIjCgRyb2xlGAQgASgOMhUuYW5uYWxzLnYxLkFjY2Vzc1JvbGUSEQoJZGF0YWJhc2VzGAUgAygJEiEKBnBvbGljeRgGIAEoCzIRLmFubmFscy52MS5Qb2xpY3kiOAoGUG9saWN5EgwKBHJlYWQYASABKAkSDQoFd3JpdGUYAiABKAkSEQoJZnVuY3Rpb25zGAMgAygJIkYKElJldm9rZWRDZXJ0aWZpY2F0ZRIOCgZzZXJpYWwYASABKAkSDAoEbm90ZRgCIAEoCRISCgpyZXZva2VkX21zGAMgASgDIuYBCgtBY2Nlc3NSdWxlcxIQCghyZXZpc2lvbhgBIAEoBBIXCg9jbHVzdGVyX3ZlcnNpb24YAiABKA0SIgoEa2V5cxgDIAMoCzIULmFubmFscy52MS5BY2Nlc3NLZXkSIAoGZ3JhbnRzGAQgAygLMhAuYW5uYWxzLnYxLkdyYW50EjsKFHJldm9rZWRfY2VydGlmaWNhdGVzGAUgAygLMh0uYW5uYWxzLnYxLlJldm9rZWRDZXJ0aWZpY2F0ZRIUCgx0b2tlbl9zZWNyZXQYBiABKAwSEwoLc3RvcmVfb3duZXIYByABKAwinAIKDEFjY2Vzc0NoYW5nZRIqCgpjcmVhdGVfa2V5GAEgASgLMhQuYW5uYWxzLnYxLkFjY2Vzc0tleUgAEhQKCnJldm9rZV9rZXkYAiABKAlIABIoCgxjcmVhdGVfZ3JhbnQYAyABKAsyEC5hbm5hbHMudjEuR3JhbnRIABIpCg1yZXBsYWNlX2dyYW50GAQgASgLMhAuYW5uYWxzLnYxLkdyYW50SAASFgoMcmVtb3ZlX2dyYW50GAUgASgJSAASOwoScmV2b2tlX2NlcnRpZmljYXRlGAYgASgLMh0uYW5uYWxzLnYxLlJldm9rZWRDZXJ0aWZpY2F0ZUgAEhYKDHRva2VuX3NlY3JldBgHIAEoDEgAQggKBmNoYW5nZSJTChNVcGRhdGVBY2Nlc3NSZXF1ZXN0EigKB2NoYW5nZXMYASADKAsyFy5hbm5hbHMudjEuQWNjZXNzQ2hhbmdlEhIKCnRpbWVvdXRfbXMYAiABKA0iOQoUVXBkYXRlQWNjZXNzUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHY2hhbmdlZBgCIAMoCCITChFMaXN0QWNjZXNzUmVxdWVzdCI7ChJMaXN0QWNjZXNzUmVzcG9uc2USJQoFcnVsZXMYASABKAsyFi5hbm5hbHMudjEuQWNjZXNzUnVsZXMiDwoNV2hvQW1JUmVxdWVzdCKPAQoOV2hvQW1JUmVzcG9uc2USEQoJcHJpbmNpcGFsGAEgASgJEhIKCmNyZWRlbnRpYWwYAiABKAkSEgoKZXhwaXJlc19tcxgDIAEoAxIgCgZjbGFpbXMYBCADKAsyEC5hbm5hbHMudjEuQ2xhaW0SIAoGZ3JhbnRzGAUgAygLMhAuYW5uYWxzLnYxLkdyYW50In4KEkNoZWNrQWNjZXNzUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSIAoGY2xhaW1zGAIgAygLMhAuYW5uYWxzLnYxLkNsYWltEhAKCGRhdGFiYXNlGAMgASgJEhAKCGVudGl0aWVzGAQgAygJEg8KB3R4X2RhdGEYBSABKAkixgEKE0NoZWNrQWNjZXNzUmVzcG9uc2USIwoEcm9sZRgBIAEoDjIVLmFubmFscy52MS5BY2Nlc3NSb2xlEiAKBmdyYW50cxgCIAMoCzIQLmFubmFscy52MS5HcmFudBINCgVub3RlcxgDIAMoCRIlCgVmYWN0cxgEIAMoCzIWLmFubmFscy52MS5DaGVja2VkRmFjdBIyCgt0cmFuc2FjdGlvbhgFIAEoCzIdLmFubmFscy52MS5DaGVja2VkVHJhbnNhY3Rpb24iPAoLQ2hlY2tlZEZhY3QSDAoEZmFjdBgBIAEoCRIPCgd2aXNpYmxlGAIgASgIEg4KBnJlYXNvbhgDIAEoCSI1ChJDaGVja2VkVHJhbnNhY3Rpb24SDwoHYWxsb3dlZBgBIAEoCBIOCgZyZWFzb24YAiABKAkifQoPRm9yd2FyZGVkQ2FsbGVyEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZrZXlfaWQYAiABKAkSIAoGY2xhaW1zGAMgAygLMhAuYW5uYWxzLnYxLkNsYWltEhIKCmV4cGlyZXNfbXMYBCABKAMSEQoJZGF0YWJhc2VzGAUgAygJKnAKCkFjY2Vzc1JvbGUSGwoXQUNDRVNTX1JPTEVfVU5TUEVDSUZJRUQQABIWChJBQ0NFU1NfUk9MRV9SRUFERVIQARIWChJBQ0NFU1NfUk9MRV9XUklURVIQAhIVChFBQ0NFU1NfUk9MRV9BRE1JThADMrgCCg1BY2Nlc3NTZXJ2aWNlEj0KBldob0FtSRIYLmFubmFscy52MS5XaG9BbUlSZXF1ZXN0GhkuYW5uYWxzLnYxLldob0FtSVJlc3BvbnNlEk8KDFVwZGF0ZUFjY2VzcxIeLmFubmFscy52MS5VcGRhdGVBY2Nlc3NSZXF1ZXN0Gh8uYW5uYWxzLnYxLlVwZGF0ZUFjY2Vzc1Jlc3BvbnNlEkkKCkxpc3RBY2Nlc3MSHC5hbm5hbHMudjEuTGlzdEFjY2Vzc1JlcXVlc3QaHS5hbm5hbHMudjEuTGlzdEFjY2Vzc1Jlc3BvbnNlEkwKC0NoZWNrQWNjZXNzEh0uYW5uYWxzLnYxLkNoZWNrQWNjZXNzUmVxdWVzdBoeLmFubmFscy52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw");
+  fileDesc("ChZhbm5hbHMvdjEvYWNjZXNzLnByb3RvEglhbm5hbHMudjEiIgoFQ2xhaW0SDAoEbmFtZRgBIAEoCRILCgNlZG4YAiABKAkikgEKCUFjY2Vzc0tleRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgJEg4KBnNoYTI1NhgDIAEoDBIRCglwcmluY2lwYWwYBCABKAkSEgoKY3JlYXRlZF9tcxgFIAEoAxISCgpleHBpcmVzX21zGAYgASgDEiAKBmNsYWltcxgHIAMoCzIQLmFubmFscy52MS5DbGFpbSLZAQoFR3JhbnQSDAoEbmFtZRgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSHgoEd2hlbhgDIAMoCzIQLmFubmFscy52MS5DbGFpbRIjCgRyb2xlGAQgASgOMhUuYW5uYWxzLnYxLkFjY2Vzc1JvbGUSEQoJZGF0YWJhc2VzGAUgAygJEiEKBnBvbGljeRgGIAEoCzIRLmFubmFscy52MS5Qb2xpY3kSNAoRZGVsZXRlZF9kYXRhYmFzZXMYByADKAsyGS5hbm5hbHMudjEuRm9ybWVyRGF0YWJhc2UiMwoORm9ybWVyRGF0YWJhc2USDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDCI4CgZQb2xpY3kSDAoEcmVhZBgBIAEoCRINCgV3cml0ZRgCIAEoCRIRCglmdW5jdGlvbnMYAyADKAkiRgoSUmV2b2tlZENlcnRpZmljYXRlEg4KBnNlcmlhbBgBIAEoCRIMCgRub3RlGAIgASgJEhIKCnJldm9rZWRfbXMYAyABKAMihwIKC0FjY2Vzc1J1bGVzEhAKCHJldmlzaW9uGAEgASgEEhcKD2NsdXN0ZXJfdmVyc2lvbhgCIAEoDRIiCgRrZXlzGAMgAygLMhQuYW5uYWxzLnYxLkFjY2Vzc0tleRIgCgZncmFudHMYBCADKAsyEC5hbm5hbHMudjEuR3JhbnQSOwoUcmV2b2tlZF9jZXJ0aWZpY2F0ZXMYBSADKAsyHS5hbm5hbHMudjEuUmV2b2tlZENlcnRpZmljYXRlEhQKDHRva2VuX3NlY3JldBgGIAEoDBITCgtzdG9yZV9vd25lchgHIAEoDBIfChdyZXN0cmljdGVkX2NlcnRpZmljYXRlcxgIIAMoCSK8AgoMQWNjZXNzQ2hhbmdlEioKCmNyZWF0ZV9rZXkYASABKAsyFC5hbm5hbHMudjEuQWNjZXNzS2V5SAASFAoKcmV2b2tlX2tleRgCIAEoCUgAEigKDGNyZWF0ZV9ncmFudBgDIAEoCzIQLmFubmFscy52MS5HcmFudEgAEikKDXJlcGxhY2VfZ3JhbnQYBCABKAsyEC5hbm5hbHMudjEuR3JhbnRIABIWCgxyZW1vdmVfZ3JhbnQYBSABKAlIABI7ChJyZXZva2VfY2VydGlmaWNhdGUYBiABKAsyHS5hbm5hbHMudjEuUmV2b2tlZENlcnRpZmljYXRlSAASFgoMdG9rZW5fc2VjcmV0GAcgASgMSAASHgoUcmVzdHJpY3RfY2VydGlmaWNhdGUYCCABKAlIAEIICgZjaGFuZ2UiYQoTVXBkYXRlQWNjZXNzUmVxdWVzdBIoCgdjaGFuZ2VzGAEgAygLMhcuYW5uYWxzLnYxLkFjY2Vzc0NoYW5nZRISCgp0aW1lb3V0X21zGAIgASgNEgwKBGxpZnQYAyADKAkiOQoUVXBkYXRlQWNjZXNzUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHY2hhbmdlZBgCIAMoCCITChFMaXN0QWNjZXNzUmVxdWVzdCI7ChJMaXN0QWNjZXNzUmVzcG9uc2USJQoFcnVsZXMYASABKAsyFi5hbm5hbHMudjEuQWNjZXNzUnVsZXMiDwoNV2hvQW1JUmVxdWVzdCKPAQoOV2hvQW1JUmVzcG9uc2USEQoJcHJpbmNpcGFsGAEgASgJEhIKCmNyZWRlbnRpYWwYAiABKAkSEgoKZXhwaXJlc19tcxgDIAEoAxIgCgZjbGFpbXMYBCADKAsyEC5hbm5hbHMudjEuQ2xhaW0SIAoGZ3JhbnRzGAUgAygLMhAuYW5uYWxzLnYxLkdyYW50In4KEkNoZWNrQWNjZXNzUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSIAoGY2xhaW1zGAIgAygLMhAuYW5uYWxzLnYxLkNsYWltEhAKCGRhdGFiYXNlGAMgASgJEhAKCGVudGl0aWVzGAQgAygJEg8KB3R4X2RhdGEYBSABKAkixgEKE0NoZWNrQWNjZXNzUmVzcG9uc2USIwoEcm9sZRgBIAEoDjIVLmFubmFscy52MS5BY2Nlc3NSb2xlEiAKBmdyYW50cxgCIAMoCzIQLmFubmFscy52MS5HcmFudBINCgVub3RlcxgDIAMoCRIlCgVmYWN0cxgEIAMoCzIWLmFubmFscy52MS5DaGVja2VkRmFjdBIyCgt0cmFuc2FjdGlvbhgFIAEoCzIdLmFubmFscy52MS5DaGVja2VkVHJhbnNhY3Rpb24iPAoLQ2hlY2tlZEZhY3QSDAoEZmFjdBgBIAEoCRIPCgd2aXNpYmxlGAIgASgIEg4KBnJlYXNvbhgDIAEoCSI1ChJDaGVja2VkVHJhbnNhY3Rpb24SDwoHYWxsb3dlZBgBIAEoCBIOCgZyZWFzb24YAiABKAkifQoPRm9yd2FyZGVkQ2FsbGVyEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZrZXlfaWQYAiABKAkSIAoGY2xhaW1zGAMgAygLMhAuYW5uYWxzLnYxLkNsYWltEhIKCmV4cGlyZXNfbXMYBCABKAMSEQoJZGF0YWJhc2VzGAUgAygJKnAKCkFjY2Vzc1JvbGUSGwoXQUNDRVNTX1JPTEVfVU5TUEVDSUZJRUQQABIWChJBQ0NFU1NfUk9MRV9SRUFERVIQARIWChJBQ0NFU1NfUk9MRV9XUklURVIQAhIVChFBQ0NFU1NfUk9MRV9BRE1JThADMrgCCg1BY2Nlc3NTZXJ2aWNlEj0KBldob0FtSRIYLmFubmFscy52MS5XaG9BbUlSZXF1ZXN0GhkuYW5uYWxzLnYxLldob0FtSVJlc3BvbnNlEk8KDFVwZGF0ZUFjY2VzcxIeLmFubmFscy52MS5VcGRhdGVBY2Nlc3NSZXF1ZXN0Gh8uYW5uYWxzLnYxLlVwZGF0ZUFjY2Vzc1Jlc3BvbnNlEkkKCkxpc3RBY2Nlc3MSHC5hbm5hbHMudjEuTGlzdEFjY2Vzc1JlcXVlc3QaHS5hbm5hbHMudjEuTGlzdEFjY2Vzc1Jlc3BvbnNlEkwKC0NoZWNrQWNjZXNzEh0uYW5uYWxzLnYxLkNoZWNrQWNjZXNzUmVxdWVzdBoeLmFubmFscy52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw");
 
 /**
  * A fact about a principal: a claim of its JWT, or one that is stored with its key.
@@ -137,7 +137,8 @@ export type Grant = Message<"annals.v1.Grant"> & {
   role: AccessRole;
 
   /**
-   * Database names, or prefixes that end with `*`. If empty, the grant covers all databases and the cluster.
+   * Database names, or prefixes that end with `*`. If empty, the grant covers all databases and the cluster. A request
+   * can leave it empty only for an admin. For a reader or a writer it specifies `*`, which is stored as the empty list.
    *
    * @generated from field: repeated string databases = 5;
    */
@@ -149,6 +150,14 @@ export type Grant = Message<"annals.v1.Grant"> & {
    * @generated from field: annals.v1.Policy policy = 6;
    */
   policy?: Policy | undefined;
+
+  /**
+   * Those of `databases` that were deleted after the grant was made. No other database can be created under such a name.
+   * To confirm the grant for the next database of that name, replace it with one that lacks the entry.
+   *
+   * @generated from field: repeated annals.v1.FormerDatabase deleted_databases = 7;
+   */
+  deletedDatabases: FormerDatabase[];
 };
 
 /**
@@ -157,6 +166,32 @@ export type Grant = Message<"annals.v1.Grant"> & {
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
   messageDesc(file_annals_v1_access, 2);
+
+/**
+ * A deleted database that a grant was made for.
+ *
+ * @generated from message annals.v1.FormerDatabase
+ */
+export type FormerDatabase = Message<"annals.v1.FormerDatabase"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Its incarnation (16 bytes). Empty if it was already missing when cluster version 6 was finalized.
+   *
+   * @generated from field: bytes incarnation = 2;
+   */
+  incarnation: Uint8Array;
+};
+
+/**
+ * Describes the message annals.v1.FormerDatabase.
+ * Use `create(FormerDatabaseSchema)` to create a new message.
+ */
+export const FormerDatabaseSchema: GenMessage<FormerDatabase> = /*@__PURE__*/
+  messageDesc(file_annals_v1_access, 3);
 
 /**
  * A row-level policy. Its predicates are calls of stored functions, as EDN text, such as `(doc/read? ?e ?claim/sub)`.
@@ -191,7 +226,7 @@ export type Policy = Message<"annals.v1.Policy"> & {
  * Use `create(PolicySchema)` to create a new message.
  */
 export const PolicySchema: GenMessage<Policy> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 3);
+  messageDesc(file_annals_v1_access, 4);
 
 /**
  * A client certificate that is no longer accepted.
@@ -226,7 +261,7 @@ export type RevokedCertificate = Message<"annals.v1.RevokedCertificate"> & {
  * Use `create(RevokedCertificateSchema)` to create a new message.
  */
 export const RevokedCertificateSchema: GenMessage<RevokedCertificate> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 4);
+  messageDesc(file_annals_v1_access, 5);
 
 /**
  * The access rules of a cluster, which the transactors replicate and send to the peers.
@@ -277,12 +312,20 @@ export type AccessRules = Message<"annals.v1.AccessRules"> & {
   tokenSecret: Uint8Array;
 
   /**
-   * Identifies the cluster in a shared store (16 bytes). Empty until `token_secret` is rotated, from which it is derived
-   * before that. Never sent to clients.
+   * Identifies the cluster in a shared store and in a backup (16 bytes). It is not secret. In the feed and in snapshots,
+   * it is empty until `token_secret` is rotated, from which it is derived before that.
    *
    * @generated from field: bytes store_owner = 7;
    */
   storeOwner: Uint8Array;
+
+  /**
+   * The principals `cert:NAME` that have lost a grant with a policy, sorted. Like those that have such a grant, they get
+   * no rights from the role in their certificates.
+   *
+   * @generated from field: repeated string restricted_certificates = 8;
+   */
+  restrictedCertificates: string[];
 };
 
 /**
@@ -290,7 +333,7 @@ export type AccessRules = Message<"annals.v1.AccessRules"> & {
  * Use `create(AccessRulesSchema)` to create a new message.
  */
 export const AccessRulesSchema: GenMessage<AccessRules> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 5);
+  messageDesc(file_annals_v1_access, 6);
 
 /**
  * One change of the access rules.
@@ -355,6 +398,14 @@ export type AccessChange = Message<"annals.v1.AccessChange"> & {
      */
     value: Uint8Array;
     case: "tokenSecret";
+  } | {
+    /**
+     * A principal to add to `AccessRules.restricted_certificates`, which cannot be undone. Needs cluster version 6.
+     *
+     * @generated from field: string restrict_certificate = 8;
+     */
+    value: string;
+    case: "restrictCertificate";
   } | { case: undefined; value?: undefined };
 };
 
@@ -363,7 +414,7 @@ export type AccessChange = Message<"annals.v1.AccessChange"> & {
  * Use `create(AccessChangeSchema)` to create a new message.
  */
 export const AccessChangeSchema: GenMessage<AccessChange> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 6);
+  messageDesc(file_annals_v1_access, 7);
 
 /**
  * @generated from message annals.v1.UpdateAccessRequest
@@ -380,6 +431,13 @@ export type UpdateAccessRequest = Message<"annals.v1.UpdateAccessRequest"> & {
    * @generated from field: uint32 timeout_ms = 2;
    */
   timeoutMs: number;
+
+  /**
+   * The names of the grants whose policies or conditions the changes may lift.
+   *
+   * @generated from field: repeated string lift = 3;
+   */
+  lift: string[];
 };
 
 /**
@@ -387,7 +445,7 @@ export type UpdateAccessRequest = Message<"annals.v1.UpdateAccessRequest"> & {
  * Use `create(UpdateAccessRequestSchema)` to create a new message.
  */
 export const UpdateAccessRequestSchema: GenMessage<UpdateAccessRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 7);
+  messageDesc(file_annals_v1_access, 8);
 
 /**
  * @generated from message annals.v1.UpdateAccessResponse
@@ -413,7 +471,7 @@ export type UpdateAccessResponse = Message<"annals.v1.UpdateAccessResponse"> & {
  * Use `create(UpdateAccessResponseSchema)` to create a new message.
  */
 export const UpdateAccessResponseSchema: GenMessage<UpdateAccessResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 8);
+  messageDesc(file_annals_v1_access, 9);
 
 /**
  * @generated from message annals.v1.ListAccessRequest
@@ -426,7 +484,7 @@ export type ListAccessRequest = Message<"annals.v1.ListAccessRequest"> & {
  * Use `create(ListAccessRequestSchema)` to create a new message.
  */
 export const ListAccessRequestSchema: GenMessage<ListAccessRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 9);
+  messageDesc(file_annals_v1_access, 10);
 
 /**
  * @generated from message annals.v1.ListAccessResponse
@@ -445,7 +503,7 @@ export type ListAccessResponse = Message<"annals.v1.ListAccessResponse"> & {
  * Use `create(ListAccessResponseSchema)` to create a new message.
  */
 export const ListAccessResponseSchema: GenMessage<ListAccessResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 10);
+  messageDesc(file_annals_v1_access, 11);
 
 /**
  * @generated from message annals.v1.WhoAmIRequest
@@ -458,7 +516,7 @@ export type WhoAmIRequest = Message<"annals.v1.WhoAmIRequest"> & {
  * Use `create(WhoAmIRequestSchema)` to create a new message.
  */
 export const WhoAmIRequestSchema: GenMessage<WhoAmIRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 11);
+  messageDesc(file_annals_v1_access, 12);
 
 /**
  * @generated from message annals.v1.WhoAmIResponse
@@ -491,7 +549,7 @@ export type WhoAmIResponse = Message<"annals.v1.WhoAmIResponse"> & {
   claims: Claim[];
 
   /**
-   * The grants that match. The role of a certificate or a key pair is listed as a grant without a name.
+   * The grants that match. The role of a certificate or a key pair is listed as a grant without a name, if it applies.
    *
    * @generated from field: repeated annals.v1.Grant grants = 5;
    */
@@ -503,7 +561,7 @@ export type WhoAmIResponse = Message<"annals.v1.WhoAmIResponse"> & {
  * Use `create(WhoAmIResponseSchema)` to create a new message.
  */
 export const WhoAmIResponseSchema: GenMessage<WhoAmIResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 12);
+  messageDesc(file_annals_v1_access, 13);
 
 /**
  * @generated from message annals.v1.CheckAccessRequest
@@ -550,7 +608,7 @@ export type CheckAccessRequest = Message<"annals.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 13);
+  messageDesc(file_annals_v1_access, 14);
 
 /**
  * @generated from message annals.v1.CheckAccessResponse
@@ -597,7 +655,7 @@ export type CheckAccessResponse = Message<"annals.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 14);
+  messageDesc(file_annals_v1_access, 15);
 
 /**
  * Whether a principal can read one fact.
@@ -630,7 +688,7 @@ export type CheckedFact = Message<"annals.v1.CheckedFact"> & {
  * Use `create(CheckedFactSchema)` to create a new message.
  */
 export const CheckedFactSchema: GenMessage<CheckedFact> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 15);
+  messageDesc(file_annals_v1_access, 16);
 
 /**
  * Whether a principal could commit a transaction.
@@ -656,7 +714,7 @@ export type CheckedTransaction = Message<"annals.v1.CheckedTransaction"> & {
  * Use `create(CheckedTransactionSchema)` to create a new message.
  */
 export const CheckedTransactionSchema: GenMessage<CheckedTransaction> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 16);
+  messageDesc(file_annals_v1_access, 17);
 
 /**
  * A caller without a certificate, as a node describes it when it forwards a request. The receiver looks up its grants.
@@ -705,7 +763,7 @@ export type ForwardedCaller = Message<"annals.v1.ForwardedCaller"> & {
  * Use `create(ForwardedCallerSchema)` to create a new message.
  */
 export const ForwardedCallerSchema: GenMessage<ForwardedCaller> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 17);
+  messageDesc(file_annals_v1_access, 18);
 
 /**
  * What a grant permits. Each role includes those before it.
@@ -757,7 +815,8 @@ export const AccessService: GenService<{
     output: typeof WhoAmIResponseSchema;
   },
   /**
-   * Applies all changes or none. Repeating a request that succeeded has no further effect.
+   * Applies all changes or none. Repeating a request that succeeded has no further effect. Fails with ACCESS_WIDENED if
+   * the changes would lift a policy that the request does not name.
    *
    * @generated from rpc annals.v1.AccessService.UpdateAccess
    */
