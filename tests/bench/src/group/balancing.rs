@@ -4,7 +4,7 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use annals_client::{Client, Profile};
+use annals_client::{Bearer, Client, Profile};
 use anyhow::{Context, Result};
 
 use super::load::Load;
@@ -31,7 +31,11 @@ pub async fn balancing(
     }
     let mut profile = Profile::load(&node.profile())?;
     let _balancer = bind.map(|bind| haproxy(node, &mut profile, bind)).transpose()?;
-    let (peers, mut load) = (node.peers(client).await?, Load::start(client, &profile).await?);
+    // No certificate passes a balancer of calls, so every way uses a key.
+    let name = format!("balanced-{}", way.replace([' ', '/'], "-"));
+    let key = node.annals(&["access", "key", "create", &name, "--role", "writer", "--database", "*"], &[])?;
+    let connect = || Client::with_bearer(&profile, Bearer::new(key.trim())?);
+    let (peers, mut load) = (node.peers(client).await?, Load::start(client, connect).await?);
     let mut running = peers.len();
     for (phase, wanted) in [("4 peers", 4), ("2 left", 2), ("1 left", 1), ("4 again", 4)] {
         for peer in peers.iter().take(running).skip(wanted) {
@@ -51,10 +55,7 @@ pub async fn balancing(
 fn haproxy(node: &Node, profile: &mut Profile, bind: &str) -> Result<Process> {
     let pki = profile.ca.parent().context("certificates are in a folder")?;
     node.annals(&["cert", "node", "balancer", "--dir"], &[pki.into()])?;
-    node.annals(&["cert", "client", "balancer", "--role", "writer", "--dir"], &[pki.into()])?;
-    for name in ["node-balancer", "client-balancer"] {
-        std::fs::rename(pki.join(format!("{name}.key")), pki.join(format!("{name}.pem.key")))?;
-    }
+    std::fs::rename(pki.join("node-balancer.key"), pki.join("node-balancer.pem.key"))?;
     let [address] = free_addresses();
     let sections =
         HAPROXY.split("\n\n").filter(|section| section.contains(bind) || !section.contains("listen "));

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
-use annals_client::{Client, Profile, Read};
+use annals_client::{Client, Read};
 use anyhow::{Context, Result, ensure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -44,15 +44,15 @@ struct Calls {
 }
 
 impl Load {
-    /// `client` makes the database, which those of `profile` may not be allowed to.
-    pub async fn start(client: &Client, profile: &Profile) -> Result<Load> {
+    /// `client` makes the database, which those of `connect` may not be allowed to.
+    pub async fn start(client: &Client, connect: impl Fn() -> annals_client::Result<Client>) -> Result<Load> {
         calls::create(client, SCHEMA).await?;
         for row in 0..ROWS {
             client.put(format!("{row:02}"), "fixed".into()).await?;
         }
         let (mut clients, times, running) = (JoinSet::new(), Times::default(), watch::Sender::new(()));
         for number in 0..CLIENTS {
-            clients.spawn(call(Client::new(profile)?.balanced(), number, times.clone(), running.subscribe()));
+            clients.spawn(call(connect()?.balanced(), number, times.clone(), running.subscribe()));
         }
         Ok(Load { clients, times, running, phase_begun: Instant::now() })
     }

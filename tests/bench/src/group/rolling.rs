@@ -17,7 +17,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Transactors, then peer servers; in each mix of versions an index is written too.
 pub async fn rolling(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
-    let mut load = Load::start(client, &Profile::load(&node.profile())?).await?;
+    let profile = Profile::load(&node.profile())?;
+    let mut load = Load::start(client, || Client::new(&profile)).await?;
     tokio::time::sleep(PAUSE).await;
     load.tell(report, "steady")?;
     for server in node.transactors(client).await?.iter().chain(&node.peers(client).await?) {

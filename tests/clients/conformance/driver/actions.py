@@ -57,6 +57,8 @@ def connect(
         cas = [(servers.directory / name / "ca.pem").read_text() for name in ("pki", "other-pki")]
         (servers.directory / "both.pem").write_text("".join(cas))
         credential = credential.replace("pki/ca.pem", "both.pem")
+    elif to and plain(to) == "http-balancer":
+        credential = balancer.credential(servers)
     else:
         renew(session, role or "admin")
     profile = servers.directory / "case.toml"
@@ -108,7 +110,7 @@ def environment(session: Session, variables: Form) -> None:
 def renew(session: Session, role: Form) -> None:
     """Replaces the certificate files of the last `:connect` by those of `:role`."""
     pki = session.servers.directory / "pki"
-    session.servers.annals("cert", "client", "renewed", "--role", plain(role))
+    session.servers.annals("cert", "client", "renewed", "--role", plain(role), "--database", "*")
     for suffix in ("pem", "key"):
         shutil.move(pki / f"client-renewed.{suffix}", pki / f"case.{suffix}")
 

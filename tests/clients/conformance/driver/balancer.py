@@ -11,9 +11,8 @@ def start(servers: Servers, mode: str, endpoints: list[str]) -> str:
     address, name = reserve_address(), f"balancer-{mode}"
     if not (servers.directory / "pki/node-balancer.pem").exists():
         servers.annals("cert", "node", "balancer")
-        servers.annals("cert", "client", "balancer", "--role", "admin")
-        for stem in ("node-balancer", "client-balancer"):
-            shutil.copy(servers.directory / f"pki/{stem}.key", servers.directory / f"pki/{stem}.pem.key")
+        servers.annals("access", "cert", "revoke", "pki/node-balancer.pem")
+        shutil.copy(servers.directory / "pki/node-balancer.key", servers.directory / "pki/node-balancer.pem.key")
     replacements = {"/etc/annals": "pki", {"tcp": "bind :7071", "http": "bind :7072"}[mode]: f"bind {address}"}
     # The health checks of the other mode would cost many TLS handshakes.
     parts = (ROOT / "deploy/haproxy.cfg").read_text().split("\n\n")
@@ -29,3 +28,11 @@ def start(servers: Servers, mode: str, endpoints: list[str]) -> str:
         servers.kill(name)
     servers.spawn(name, "haproxy", "-db", "-f", f"{name}.cfg").await_port(address)
     return address
+
+
+def credential(servers: Servers) -> str:
+    """Returns the lines of a profile with the key of an admin, because no certificate passes a balancer of calls."""
+    file = servers.directory / "balanced.key"
+    if not file.exists():
+        file.write_text(servers.annals("access", "key", "create", "balanced", "--role", "admin").strip())
+    return f'ca = "pki/ca.pem"\naccess_key = "{file.read_text()}"\n'

@@ -37,6 +37,7 @@ class Fleet(Servers):
         self.balanced: list[Gate] = []
         """The gates among which the layer 4 balancer chooses at random."""
         self._layer_4 = gates.listen(lambda: random.choice(self.balanced or self.gates))
+        self._http2: str | None = None
         self.count = 0
         """The number of peer servers that run."""
         self.writes = 0
@@ -44,7 +45,7 @@ class Fleet(Servers):
     def start(self, count: int, transactor_settings: str = "") -> None:
         """Starts the transactor and at least two peer servers, and creates `DATABASE`."""
         self.annals("cert", "ca", "--cluster", "test")
-        self.annals("cert", "client", "admin")
+        self.annals("cert", "client", "admin", "--role", "admin")
         self.annals("cert", "node", "member", *(f"--host={host}" for host in ("localhost", "127.0.0.1", *hosts.NAMES)))
         members = f'members = [{{ id = 1, addr = "{self._transactor}" }}]'
         own = f'node_id = 1\ndata_dir = "node-1"\nbootstrap = true\n{members}\n{transactor_settings}'
@@ -88,13 +89,15 @@ class Fleet(Servers):
         if route == "name":
             return [f"{hosts.name(self.count)}:{self._shared_port}"]
         if route == "http2":
-            return [balancer.start(self, "http", addresses)]
+            self._http2 = balancer.start(self, "http", addresses)
+            return [self._http2]
         return {"list": addresses, "layer-4": [self._layer_4]}[route]
 
     def profile_for(self, endpoints: list[str]) -> Path:
         """Returns a new profile."""
         profile = self.directory / f"profile-{next(self._profiles)}.toml"
-        profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{tls('client-admin')}")
+        credential = balancer.credential(self) if self._http2 in endpoints else tls("client-admin")
+        profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{credential}")
         return profile
 
     def create(self, database: str) -> None:
