@@ -40,7 +40,8 @@ fn copy(exporter: &Cli, importer: &Cli, from: &str, to: &str) -> String {
 
 /// The same commands with a new key of a writer.
 fn as_writer(folder: &Folder, name: &str, options: &str) -> Cli {
-    let printed = folder.ok(&format!("access key create {name} --role writer {options}"));
+    let databases = if options.contains("--database") { "" } else { "--database *" };
+    let printed = folder.ok(&format!("access key create {name} --role writer {databases} {options}"));
     let cli = folder.with_key(printed.trim());
     wait_until("the key is accepted", || cli.output("db list").status.success());
     cli
