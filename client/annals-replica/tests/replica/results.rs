@@ -32,7 +32,7 @@ fn former_names_resolve_until_they_are_reused_also_from_the_store() {
     }
     tab.transact(&retitle("mine"), Transact { checked: true, ..Transact::default() }).unwrap();
     assert_eq!(tab.rows(TITLES), quoted(["mine"]));
-    server.commit("[{:db/id :task/rank :db/ident :task/name}]");
+    server.commit("[{:db/id :task/rank :db/ident :task/name} [:db/reuse-name :task/name]]");
     tab.sync();
     assert_equals_server(&mut tab, &server, by_names);
     assert!(tab.reported.errors.is_empty(), "{:?}", tab.reported.errors);

@@ -156,9 +156,11 @@ async fn a_removed_member_reads_nothing_through_any_view() {
         with(exactly(LISTS, t), "[]"),
     ];
     let list = ann.rows(0, Read::Query(query(latest(LISTS), "[:find ?l :where [?l :list/name]]"))).await;
-    let rejoin = format!(r#"[[:db/add {} :list/member "key:ann"]]"#, list.expect("her list")[0]);
+    // Without `:db/revive`, a write to an entity that she cannot read is rejected.
+    let rejoin =
+        format!(r#"[[:db/revive {0}] [:db/add {0} :list/member "key:ann"]]"#, list.expect("her list")[0]);
     let item = ann.rows(0, Read::Query(query(latest(LISTS), "[:find ?i :where [?i :item/text]]"))).await;
-    let replace = format!(r#"[[:db/add {} :item/text "tea"]]"#, item.expect("her item")[0]);
+    let replace = format!(r#"[[:db/revive {0}] [:db/add {0} :item/text "tea"]]"#, item.expect("her item")[0]);
     let reported = async || {
         let database = Some(with(exactly(LISTS, t), &replace));
         let request = ann.request(v1::SpeculateRequest { database, ..Default::default() });

@@ -231,7 +231,8 @@ const RENAMED: &str = r#"
 [{:d/tenant "acme" :d/a "x" :d/b 1 :d/c true :d/state :state/open}]
 [{:db/id :d/tenant :db/ident :d/org} {:db/id :d/a :db/ident :d/b} {:db/id :d/b :db/ident :d/a}
  {:db/id :d/c :db/ident :d/flag} {:db/id :state/open :db/ident :state/new} {:db/id :f/filled? :db/ident :f/set?}]
-[{:db/id :d/org :db/ident :d/owner} {:db/ident :d/c :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"#;
+[{:db/id :d/org :db/ident :d/owner} {:db/ident :d/c :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+ [:db/reuse-name :d/c]]"#;
 
 #[test]
 fn an_export_after_renames_keeps_composites_functions_and_former_names() {

@@ -116,7 +116,10 @@ fn install(life: &mut Life<'_>, name: String, kind: Kind) -> Option<()> {
 
 /// A name that a function or the spec mentions cannot pass to another attribute.
 fn alter_names(life: &mut Life<'_>, forms: &str, schema: Schema) -> Option<()> {
-    if life.model.schema().is_redirected_by(&schema) {
+    let before = life.model.schema();
+    let reused = before.names.iter().filter(|(name, a)| schema.names.get(*name) != Some(*a));
+    let forms = &reused.fold(forms.to_owned(), |forms, (name, _)| format!("{forms} [:db/reuse-name {name}]"));
+    if before.is_redirected_by(&schema) {
         let code = life.reject(&life.site.admin.clone(), forms);
         assert!(matches!(code.kind(), ErrorKind::Incorrect | ErrorKind::Conflict), "{code:?}");
     } else {
