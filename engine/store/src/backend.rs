@@ -48,6 +48,9 @@ pub(crate) trait Backend: Send + Sync {
     /// `STORAGE`, `DISK_FULL`; `CONFIG` if the backend lacks a guarantee that the store requires.
     fn check_writable(&self) -> Result<()>;
 
+    /// Creates files with the permissions that the umask allows from now on, instead of private ones.
+    fn follow_umask(&self) {}
+
     /// Whether reads have high latency, so that many should be in flight at once.
     fn is_afar(&self) -> bool {
         false
@@ -63,9 +66,14 @@ pub(crate) trait Backend: Send + Sync {
         if self.is_afar() { remote::MAX_CONCURRENT } else { 1 }
     }
 
+    /// The URL of the standalone store, if this is the read-only view of one.
+    fn standalone_url(&self) -> Option<&str> {
+        None
+    }
+
     /// Whether this is the read-only view of a standalone store.
     fn is_standalone(&self) -> bool {
-        false
+        self.standalone_url().is_some()
     }
 
     /// Whether a thorough fill reads every leaf, instead of checking that it exists.
@@ -87,11 +95,14 @@ pub(crate) trait Backend: Send + Sync {
     /// If the backend fails.
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>>;
 
-    /// Quarantines a corrupt segment. Only the owner of a store does this: a reader must not modify a shared store.
+    /// Quarantines a corrupt segment of a member's own store. Any other store keeps the file until an intact copy
+    /// replaces it, because the fault may be in the read, and no other copy may exist.
     ///
     /// # Errors
     /// If the backend fails.
-    fn set_aside(&self, hash: &Hash) -> Result<()>;
+    fn set_aside(&self, _hash: &Hash) -> Result<()> {
+        Ok(())
+    }
 
     /// A sink for segments; they are durable when its `flush` returns.
     fn sink(&self) -> Box<dyn SegmentSink + '_>;

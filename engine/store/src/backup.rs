@@ -8,7 +8,7 @@
 
 mod locks;
 pub(crate) mod lost_files;
-mod published;
+pub(crate) mod published;
 mod purpose;
 mod snapshot;
 pub(crate) mod tail;

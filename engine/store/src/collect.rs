@@ -74,6 +74,8 @@ struct Marks {
     needed: HashSet<Hash>,
     /// the databases that have an unreadable root or inner node
     damaged: HashSet<Incarnation>,
+    /// whether root files are the only record of their roots, as in a backup, so that each must be readable
+    needs_root_files: bool,
 }
 
 #[derive(Default)]
@@ -233,7 +235,13 @@ impl Store {
         quiet: Duration,
         go_on: Option<&dyn Fn() -> Result<()>>,
     ) -> Result<Collected> {
-        self.sweep_unmarked(Marks::default(), roots, databases, quiet, go_on)
+        self.sweep_unmarked(
+            Marks { needs_root_files: true, ..Marks::default() },
+            roots,
+            databases,
+            quiet,
+            go_on,
+        )
     }
 
     /// Like [`Store::sweep`], and also keeps what `marks` has.
@@ -271,7 +279,7 @@ impl Store {
             }
         }
         let Some(go_on) = go_on else { return Ok(collected) };
-        let (names, idle) = self.idle(databases, &needed)?;
+        let (names, idle) = self.idle(databases, &needed, marks.needs_root_files)?;
         self.put_in_order(&mut garbage, idle);
         // Remove root files first, so that any root that can be found is complete.
         go_on()?;
@@ -333,7 +341,12 @@ impl Store {
     }
 
     /// The files of unneeded roots and of databases that have no other root, and the hashes of those roots.
-    fn idle(&self, databases: &[Listed], needed: &HashSet<Hash>) -> Result<(Vec<String>, Vec<Hash>)> {
+    fn idle(
+        &self,
+        databases: &[Listed],
+        needed: &HashSet<Hash>,
+        needs_root_files: bool,
+    ) -> Result<(Vec<String>, Vec<Hash>)> {
         let (mut names, mut roots) = (Vec::new(), Vec::new());
         let read =
             for_each(&root_files(databases), self.concurrency(), |(id, number)| self.root(*id, *number));
@@ -342,8 +355,15 @@ impl Store {
             let mut left = numbers.len();
             for (number, root) in numbers.iter().zip(&mut read) {
                 let root = match root {
+                    Ok(None) if needs_root_files => {
+                        let file = backend::root(*incarnation, *number);
+                        return Err(Error::new(
+                            Code::Storage,
+                            format!("{file} is listed, but cannot be read"),
+                        ));
+                    }
                     // A corrupt root file refers to nothing.
-                    Err(error) if error.code() == Code::DataLoss => None,
+                    Err(error) if error.code() == Code::DataLoss && !needs_root_files => None,
                     root => root?,
                 };
                 if !root.is_some_and(|root| needed.contains(&root)) {

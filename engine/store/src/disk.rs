@@ -6,6 +6,7 @@
 mod excisions;
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -15,6 +16,7 @@ use annals_db::segment::{Hash, Segment};
 use bytes::Bytes;
 
 use crate::Result;
+use crate::backend::files::permissions::{create_private_file, make_folder};
 use crate::backend::files::trouble;
 use crate::cache::policy::Residents;
 use crate::traffic::{Origin, Tier, came, evicted};
@@ -68,7 +70,7 @@ impl CachedFiles {
     /// If the directory cannot be created or read.
     pub(crate) fn open(config: &DiskCache) -> Result<CachedFiles> {
         let failed = |error: std::io::Error| trouble(&config.folder, &error);
-        fs::create_dir_all(&config.folder).map_err(failed)?;
+        make_folder(&config.folder).map_err(failed)?;
         let mut found = Vec::new();
         for entry in fs::read_dir(&config.folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -160,7 +162,8 @@ impl CachedFiles {
     fn write(&self, file: PathBuf, content: Bytes, on_success: impl FnOnce() + Send + 'static) {
         let draft = self.index.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
         self.watchdog.run(TIMEOUT, move || {
-            match fs::write(&draft, &content).and_then(|()| fs::rename(&draft, file)) {
+            let written = create_private_file(&draft).and_then(|mut draft| draft.write_all(&content));
+            match written.and_then(|()| fs::rename(&draft, file)) {
                 Ok(()) => on_success(),
                 Err(_) => fs::remove_file(&draft).unwrap_or_default(),
             }

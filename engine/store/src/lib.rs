@@ -67,7 +67,8 @@ mod tests;
 
 pub use annals_db::segment::{Hash, SegmentPort};
 pub use backend::Listed;
-pub use backend::files::{make_folder, trouble};
+pub use backend::files::permissions::{create_private_file, make_folder, make_private_folder};
+pub use backend::files::trouble;
 pub use backup::lost_files::Losses;
 pub use backup::tail::{End, Position};
 pub use cache::{CachedPort, Caches, DiskCache, open_root};

@@ -520,12 +520,9 @@ impl Store {
         }
     }
 
-    /// Quarantines a corrupt segment of a member's own store, so that a fill replaces it.
-    ///
-    /// # Errors
-    /// If the backend fails.
-    pub fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if self.backend.have(&[*hash])? == [true] { self.backend.set_aside(hash) } else { Ok(()) }
+    /// Makes the next thorough fill read a segment, and replace it if it is corrupt.
+    pub fn suspect(&self, hash: Hash) {
+        self.port.suspects().confirm(hash);
     }
 
     /// The newest root with a number of at least `from`. This is the entry point for a reader that has only the store.
@@ -553,7 +550,7 @@ fn place_of(url: &str, own: bool) -> Result<Arc<dyn Backend>> {
         Address::Directory(dir) if own => Arc::new(Files::open_copy(dir)?),
         Address::Directory(dir) => Arc::new(Files::open(dir)?),
         #[cfg(feature = "cloud")]
-        Address::Bucket(provider, url) => Arc::new(Bucket::open(*provider, url, own)?),
+        Address::Bucket(provider, url) => Arc::new(Bucket::open(*provider, url)?),
         #[cfg(not(feature = "cloud"))]
         Address::Bucket(..) | Address::Web(_) => return Err(crate::backend::without_cloud()),
         #[cfg(feature = "cloud")]

@@ -209,7 +209,7 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
         if former.exists() {
             fs::remove_dir_all(&former)?;
         }
-        fs::create_dir(&former)?;
+        annals_store::make_folder(&former)?;
         // The identity is moved last, because a log without one would be mistaken for a new member's.
         for name in ["raft", "snapshot", DIVERGED_FILE, "node.json"] {
             match fs::rename(dir.join(name), former.join(name)) {
@@ -290,7 +290,7 @@ fn checked(identity: Identity, dir: &Path, cluster_id: &str, node_id: u64) -> Re
 /// Atomically and durably replaces the file at `path`.
 pub(crate) fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
+    let mut file = annals_store::create_private_file(&temporary)?;
     file.write_all(content)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;

@@ -283,7 +283,7 @@ fn try_open(config: &RaftConfig, log_bytes: u64, history: &Arc<History>) -> Resu
     };
     let mut data_dir = DataDir::open(dir, &config.cluster_id, config.node_id)?;
     let log_dir = data_dir.log_dir();
-    annals_store::make_folder(&log_dir).map_err(|error| storage(&log_dir, &error))?;
+    annals_store::make_private_folder(&log_dir).map_err(|error| storage(&log_dir, &error))?;
     let log = DiskLog::open(&log_dir, data_dir.has_begun(), log_bytes);
     let log = log.map_err(|error| unreadable(config, "raft log", &error))?;
     data_dir.log = Some(log.clone());

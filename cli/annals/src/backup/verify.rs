@@ -77,7 +77,7 @@ pub async fn repair_files(
     let transfer = reporter.start_transfer();
     let store = location::open_fetching(backup, source.segments()?, transfer.counter())?;
     blocking(move || {
-        corrupt.iter().try_for_each(|hash| store.set_aside(hash))?;
+        corrupt.into_iter().for_each(|hash| store.suspect(hash));
         let fill = |some: &[Hash]| store.fill_all(some, true).map(|()| vec![Ok(()); some.len()]);
         let mut results = roots.chunks(REPAIR_BATCH).flat_map(|some| isolating_failures(some, &fill));
         results.try_for_each(|result| match result {

@@ -2,6 +2,7 @@
 //! never looks complete and an existing file stays intact until then.
 
 use std::fs::{self, File};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
@@ -16,7 +17,8 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Opens a temporary file that will be renamed to `path`. A device or pipe is written directly, without a draft.
+    /// Opens a temporary file that will be renamed to `path`. It is private, or has the permissions of the file that it
+    /// replaces. A device or pipe is written directly, without a draft.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the file exists and `force` is not set; `FILE_NOT_FOUND` if it cannot be created.
@@ -33,7 +35,8 @@ impl Draft {
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.part", std::process::id()));
         let aside = target.with_file_name(name);
-        let file = File::create(&aside).map_err(failed)?;
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&aside);
+        let file = file.map_err(failed)?;
         let draft = Draft { aside, target, force };
         if let Some(before) = before {
             file.set_permissions(before.permissions()).map_err(failed)?;

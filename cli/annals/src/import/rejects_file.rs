@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufWriter, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use annals_edn::Edn;
@@ -41,7 +42,7 @@ pub fn save(file: &ImportFile, rejected: &RejectedRecords, names: &Names) -> std
     let digest = digest.finalize();
     for number in 1.. {
         let path = path_for(file, number);
-        match File::options().write(true).create_new(true).open(&path) {
+        match File::options().write(true).create_new(true).mode(0o600).open(&path) {
             Ok(created) => {
                 let mut out = BufWriter::new(created);
                 write(&mut out, file, rejected, names)?;

@@ -1,6 +1,8 @@
 //! Opens a snapshot of a SQLite file, including the transactions that only its `-wal` file has.
 
+use std::fs::Permissions;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -23,7 +25,8 @@ pub(super) fn open(path: &Path) -> Result<Connection, Error> {
         Err(error)
             if matches!(error.sqlite_error_code(), Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly)) =>
         {
-            let directory = tempfile::tempdir().map_err(not_copied)?;
+            let private = Permissions::from_mode(0o700);
+            let directory = tempfile::Builder::new().permissions(private).tempdir().map_err(not_copied)?;
             let copy = directory.path().join("copy");
             copy_parts(&path, &copy).map_err(not_copied)?;
             // The files stay readable after the directory is removed.

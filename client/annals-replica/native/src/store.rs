@@ -197,8 +197,8 @@ fn check_format(directory: &Path, database: &str) -> Result<()> {
 
 fn create(directory: &Path, format: &str) -> io::Result<()> {
     let path = directory.join("format");
-    File::create(directory.join("queue"))?;
-    File::create(directory.join("records"))?;
+    log::create_private(&directory.join("queue"))?;
+    log::create_private(&directory.join("records"))?;
     log::sync_parent(&path)?;
     log::replace_file(&path, format.as_bytes())?;
     log::sync_parent(&path)?;

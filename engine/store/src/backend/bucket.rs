@@ -46,8 +46,6 @@ type Objects = Arc<dyn ObjectStore>;
 pub(crate) struct Bucket {
     objects: Objects,
     remote: Remote,
-    /// Whether this process may delete corrupt segments.
-    own: bool,
     /// Whether the `format` file has been read or written.
     is_made: AtomicBool,
     uplink: Arc<Uplink>,
@@ -58,13 +56,13 @@ impl Bucket {
     ///
     /// # Errors
     /// `CONFIG` for invalid settings; `FORMAT_UNSUPPORTED` for a store of another format; `STORAGE`.
-    pub(crate) fn open(provider: Provider, url: &Url, own: bool) -> Result<Bucket> {
+    pub(crate) fn open(provider: Provider, url: &Url) -> Result<Bucket> {
         let (objects, timeouts) = client::connect(provider, url, &client::environment())?;
-        Bucket::of(objects, Remote::new(url.to_string(), timeouts)?, own)
+        Bucket::of(objects, Remote::new(url.to_string(), timeouts)?)
     }
 
-    fn of(objects: Objects, remote: Remote, own: bool) -> Result<Bucket> {
-        let bucket = Bucket { objects, remote, own, is_made: AtomicBool::new(false), uplink: Arc::default() };
+    fn of(objects: Objects, remote: Remote) -> Result<Bucket> {
+        let bucket = Bucket { objects, remote, is_made: AtomicBool::new(false), uplink: Arc::default() };
         bucket.is_there()?;
         Ok(bucket)
     }
@@ -147,10 +145,6 @@ impl Backend for Bucket {
         let concurrency = (hashes.len() / PROBE_ROUND_TRIPS).clamp(MAX_CONCURRENT, MAX_PROBES);
         let probed = stream::iter(hashes.to_vec()).map(probe).buffered(concurrency).boxed();
         self.remote.run(probed.try_collect()).map_err(|failure| self.remote.error("a segment", &failure))
-    }
-
-    fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if self.own { self.remove(vec![backend::segment(hash)]) } else { Ok(()) }
     }
 
     fn sink(&self) -> Box<dyn SegmentSink + '_> {

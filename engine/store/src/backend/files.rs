@@ -3,6 +3,7 @@
 
 mod drafts;
 mod mounts;
+pub(crate) mod permissions;
 mod shared;
 mod sync;
 #[cfg(target_os = "linux")]
@@ -23,8 +24,10 @@ use bytes::Bytes;
 
 use self::drafts::Drafts;
 use self::mounts::Mounts;
+use self::permissions::{Permissions, make_folder, make_private_folder};
 use crate::Result;
 use crate::backend::{self, Backend, Found};
+use crate::backup::published::{PUBLISHED, is_publication};
 use crate::damage::UNAVAILABLE_SEGMENT;
 use crate::owned::{self, DRAFT_SUFFIX};
 
@@ -36,6 +39,8 @@ pub struct Files {
     /// the directory was seen, or something refers to its contents: if it is missing now, it is unavailable and must
     /// not be recreated
     expected: AtomicBool,
+    /// it is a published copy, whose files follow the umask
+    is_published: AtomicBool,
     owner: Owner,
     #[cfg(target_os = "linux")]
     watches: std::sync::Mutex<watch::Watches>,
@@ -61,7 +66,11 @@ impl Files {
     /// `FORMAT_UNSUPPORTED` for a store of another format, `STORAGE`.
     pub fn open(dir: &Path) -> Result<Files> {
         let files = Files::new(dir, Owner::Nobody, 0);
-        files.is_there()?;
+        if files.is_there()?
+            && fs::read_to_string(dir.join(PUBLISHED)).is_ok_and(|text| is_publication(&text))
+        {
+            files.follow_umask();
+        }
         Ok(files)
     }
 
@@ -71,6 +80,7 @@ impl Files {
     /// Errors from [`Files::open`], and from creating the directory.
     pub fn open_own(dir: &Path) -> Result<Files> {
         let files = Files { owner: Owner::Member, ..Files::open(dir)? };
+        make_private_folder(dir).map_err(|error| trouble(dir, &error))?;
         files.make_there()?;
         Ok(files)
     }
@@ -85,6 +95,7 @@ impl Files {
             dir: dir.to_path_buf(),
             next: AtomicU64::new(first_draft),
             expected: AtomicBool::new(false),
+            is_published: AtomicBool::new(false),
             owner,
             #[cfg(target_os = "linux")]
             watches: std::sync::Mutex::default(),
@@ -187,7 +198,7 @@ impl Files {
 
     fn create_whole(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let folder = path.parent().expect("every file of a store is in a folder");
-        make_folder(folder)?;
+        self.make_directory(folder)?;
         let (draft, mut file) = self.draft()?;
         let named = file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| publish(&draft, path));
         if named.is_err() {
@@ -195,6 +206,24 @@ impl Files {
             fs::remove_file(&draft).unwrap_or_default();
         }
         named.and_then(|()| sync_folders(self.folders_of(path)))
+    }
+
+    fn permissions(&self) -> Permissions {
+        match self.is_published.load(Ordering::Relaxed) {
+            true => Permissions::UMASK,
+            false => Permissions::within(&self.dir),
+        }
+    }
+
+    /// Durably creates the store's directory or one in it, unless that exists.
+    fn make_directory(&self, folder: &Path) -> io::Result<()> {
+        if folder.is_dir() {
+            Ok(())
+        } else if folder == self.dir && !self.is_published.load(Ordering::Relaxed) {
+            make_folder(folder)
+        } else {
+            self.permissions().create_directory(folder)
+        }
     }
 
     /// The parent directories of a file, up to the store's directory.
@@ -206,6 +235,10 @@ impl Files {
 impl Backend for Files {
     fn make(&self) -> Result<()> {
         self.make_there()
+    }
+
+    fn follow_umask(&self) {
+        self.is_published.store(true, Ordering::Relaxed);
     }
 
     fn local_directory(&self) -> Option<&Path> {
@@ -239,7 +272,7 @@ impl Backend for Files {
 
     /// The file is kept for diagnosis.
     fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if matches!(self.owner, Owner::Nobody | Owner::Standalone) {
+        if self.owner != Owner::Member {
             return Ok(());
         }
         let path = self.segment(hash);
@@ -338,7 +371,7 @@ impl Files {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
             let draft = self.dir.join(format!("draft-{}-{number}{DRAFT_SUFFIX}", std::process::id()));
-            match File::options().write(true).create_new(true).open(&draft) {
+            match self.permissions().file_options().create_new(true).open(&draft) {
                 Ok(file) => return Ok((draft, file)),
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),
@@ -363,23 +396,6 @@ pub(crate) fn sync_folders<'a>(folders: impl IntoIterator<Item = &'a Path>) -> i
     folders.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
-/// Creates a directory and its parents, and makes them durable before any file is written there.
-///
-/// # Errors
-/// File system errors.
-pub fn make_folder(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() || folder.as_os_str().is_empty() {
-        return Ok(());
-    }
-    let parent = folder.parent().unwrap_or(Path::new(""));
-    make_folder(parent)?;
-    match fs::create_dir(folder) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ if parent.as_os_str().is_empty() => File::open(".")?.sync_all(),
-        _ => File::open(parent)?.sync_all(),
-    }
-}
-
 /// The entries of a directory; none if it does not exist.
 fn entries(folder: &Path) -> Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
     Ok(if_found(folder, fs::read_dir(folder))?.into_iter().flatten())
@@ -400,9 +416,11 @@ pub fn trouble(path: &Path, error: &io::Error) -> Error {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
             (Code::DiskFull, "free up disk space or raise the quota")
         }
-        ErrorKind::PermissionDenied => {
-            (Code::Storage, "grant read and write permission to the user that runs this process")
-        }
+        ErrorKind::PermissionDenied => (
+            Code::Storage,
+            "grant read and write permission to the user that runs this process; to share a store between accounts, \
+             give its directory to their group (docs/operating.md#file-permissions)",
+        ),
         ErrorKind::ReadOnlyFilesystem => (
             Code::Storage,
             "remount the file system read-write; a failing disk can be remounted read-only automatically",

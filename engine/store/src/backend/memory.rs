@@ -50,10 +50,6 @@ impl Backend for Memory {
         Ok(hashes.iter().map(|hash| self.content(&segment(hash)).is_some()).collect())
     }
 
-    fn set_aside(&self, _: &Hash) -> Result<()> {
-        Ok(())
-    }
-
     fn sink(&self) -> Box<dyn SegmentSink + '_> {
         Box::new(self)
     }

@@ -65,7 +65,7 @@ pub(crate) trait SharedBackend: Backend {
         true
     }
 
-    /// Fails if listings cannot fence writers, and warns if they may not.
+    /// Fails unless listings can fence writers.
     fn check_listings(&self) -> Result<()> {
         Ok(())
     }

@@ -103,10 +103,6 @@ impl Backend for Web {
         Ok(self.read(hashes).iter().map(Result::is_ok).collect())
     }
 
-    fn set_aside(&self, _: &Hash) -> Result<()> {
-        Ok(())
-    }
-
     fn sink(&self) -> Box<dyn SegmentSink + '_> {
         Box::new(self)
     }

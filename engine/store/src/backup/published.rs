@@ -12,7 +12,12 @@ use crate::Result;
 use crate::store::Store;
 use crate::{backend, owned};
 
-const PUBLISHED: &str = "published";
+pub(crate) const PUBLISHED: &str = "published";
+
+/// Whether `text`, the content of the file `published`, is an incarnation. Someone else's file may have the same name.
+pub(crate) fn is_publication(text: &str) -> bool {
+    text.len() == 32 && u128::from_str_radix(text, 16).is_ok()
+}
 
 impl Store {
     /// Reserves this location for one database, or checks that it is still reserved for it. Lists all its files.
@@ -38,6 +43,7 @@ impl Store {
             );
             return Err(Error::new(Code::Config, message).hint("publish to an empty directory or prefix"));
         }
+        self.backend.follow_umask();
         self.backend.put_text(PUBLISHED, &incarnation.to_hex())?;
         // Another process may have been faster.
         self.refuse_published(Some(incarnation))?;
@@ -50,8 +56,7 @@ impl Store {
     /// `CONFIG`; backend errors.
     pub fn refuse_published(&self, except: Option<Incarnation>) -> Result<()> {
         match self.backend.text(PUBLISHED)? {
-            // Someone else's file may have the same name.
-            Some(text) if text.len() == 32 && u128::from_str_radix(&text, 16).is_ok() => {
+            Some(text) if is_publication(&text) => {
                 if except.is_some_and(|except| except.to_hex() == text) {
                     return Ok(());
                 }

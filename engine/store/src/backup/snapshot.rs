@@ -117,10 +117,6 @@ impl Backend for Snapshot {
         self.backend.have(hashes)
     }
 
-    fn set_aside(&self, _: &Hash) -> Result<()> {
-        Ok(())
-    }
-
     fn sink(&self) -> Box<dyn SegmentSink + '_> {
         self.backend.sink()
     }

@@ -242,13 +242,32 @@ impl Store {
         Ok(found.into_iter().collect::<Result<Vec<Vec<String>>>>()?.concat())
     }
 
-    /// Removes the [corrupt covered pieces](Store::corrupt_covered_pieces), which needs no other copy.
+    /// Removes the [corrupt covered pieces](Store::corrupt_covered_pieces), which needs no other copy. A piece stays if
+    /// the files that cover it cannot be read either, because it may be the one that is intact.
     ///
     /// # Errors
     /// If the backend fails.
     pub fn remove_corrupt_covered_pieces(&self) -> Result<()> {
-        let files = self.corrupt_covered_pieces()?;
+        let mut files = self.corrupt_covered_pieces()?;
+        files.retain(|file| self.has_readable_cover(file));
         if files.is_empty() { Ok(()) } else { self.backend.remove(files).and_then(|()| self.put_listing()) }
+    }
+
+    /// Whether the newest root and the pieces that continue it can be read up to the end of the piece in `file`.
+    fn has_readable_cover(&self, file: &str) -> bool {
+        let Some((incarnation, name)) = backend::parts(file) else { return false };
+        let (Some(piece), Ok((_, Some(root)))) = (Piece::named(name), self.newest_state(incarnation)) else {
+            return false;
+        };
+        let needed = self.pieces_after(incarnation, root.t).unwrap_or_default();
+        let mut reached = root.t.0;
+        for next in needed {
+            if reached >= piece.last || self.read_piece(incarnation, next).is_err() {
+                break;
+            }
+            reached = next.last;
+        }
+        reached >= piece.last
     }
 
     /// Replaces corrupt or missing pieces with the transactions that `other` has after this store's newest root.
@@ -264,7 +283,16 @@ impl Store {
         let (end, pieces) = (start.t.0 + bodies.len() as u64, self.pieces(incarnation)?);
         let (corrupt, kept): (Vec<_>, Vec<_>) =
             pieces.into_iter().partition(|piece| piece.last <= end && is_damaged(*piece));
-        self.backend.remove(corrupt.into_iter().map(|piece| piece.file(incarnation)).collect())?;
+        // The fault may be in the read, so a piece leaves only once its transactions have been written again.
+        for piece in corrupt.into_iter().filter(|piece| piece.last > start.t.0) {
+            let skipped = (piece.first - 1).saturating_sub(start.t.0) as usize;
+            let (before, own) = bodies[..(piece.last - start.t.0) as usize].split_at(skipped);
+            let (intact, text) = encode(start.after(before), own);
+            self.backend.replace_text(&intact.file(incarnation), &text)?;
+            if intact != piece {
+                self.backend.remove(vec![piece.file(incarnation)])?;
+            }
+        }
         // Only the gaps are filled, because a piece that another one covers is of no use to readers.
         let mut t = self.last_t(incarnation, start.t)?.0;
         while t < end {

@@ -73,7 +73,7 @@ impl Store {
     pub(super) fn mark_written_by_damaged(
         &self,
         segments: impl Iterator<Item = Hash>,
-        Marks { needed, damaged }: &mut Marks,
+        Marks { needed, damaged, .. }: &mut Marks,
     ) -> Result<()> {
         let mut kept = self.claims.writers.lock().unwrap_or_else(PoisonError::into_inner);
         let known = std::mem::take(&mut *kept);

@@ -135,8 +135,8 @@ impl Backend for View {
         self.store.0.backend.is_afar()
     }
 
-    fn is_standalone(&self) -> bool {
-        true
+    fn standalone_url(&self) -> Option<&str> {
+        Some(&self.store.0.location)
     }
 
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>> {
@@ -150,10 +150,6 @@ impl Backend for View {
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {
         let stored = self.store.0.backend.have(hashes)?.into_iter().zip(hashes);
         Ok(stored.map(|(is_stored, hash)| is_stored || self.built_segment(hash).is_some()).collect())
-    }
-
-    fn set_aside(&self, _: &Hash) -> Result<()> {
-        Ok(())
     }
 
     fn sink(&self) -> Box<dyn SegmentSink + '_> {

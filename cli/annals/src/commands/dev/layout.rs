@@ -46,7 +46,7 @@ impl Layout {
         let storage = |error: io::Error| {
             Error::new(Code::Storage, format!("cannot use {} as the data directory: {error}", data.display()))
         };
-        std::fs::create_dir_all(data).map_err(storage)?;
+        annals_store::make_folder(data).map_err(storage)?;
         let lock = File::create(data.join("lock")).map_err(storage)?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -98,7 +98,7 @@ impl Layout {
     /// The URL of the shared store.
     pub fn store(&self) -> Result<String, Error> {
         let directory = self.data.join("store");
-        std::fs::create_dir_all(&directory)
+        annals_store::make_private_folder(&directory)
             .and_then(|()| directory.canonicalize())
             .map(|directory| format!("file://{}", directory.display()))
             .map_err(|error| {

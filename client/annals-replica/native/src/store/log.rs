@@ -90,11 +90,19 @@ impl Log {
     }
 }
 
+/// Creates or truncates a file that only its owner can read, because the directory may have existed already.
+pub(super) fn create_private(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create(true).truncate(true).open(path)
+}
+
 /// Writes a temporary file, flushes it and renames it to `path`. The caller flushes the directory.
 pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<File> {
     let temporary = path.with_extension("new");
     let write = || -> io::Result<File> {
-        let mut file = File::create(&temporary)?;
+        let mut file = create_private(&temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;

@@ -29,7 +29,7 @@ impl Bucket {
     pub(crate) fn standalone(provider: Provider, url: &Url) -> Result<Bucket> {
         let (objects, timeouts) = client::connect(provider, url, &client::environment())?;
         let remote = Remote::new(url.to_string(), timeouts)?;
-        Ok(Bucket { objects, remote, own: false, is_made: AtomicBool::new(true), uplink: Arc::default() })
+        Ok(Bucket { objects, remote, is_made: AtomicBool::new(true), uplink: Arc::default() })
     }
 }
 

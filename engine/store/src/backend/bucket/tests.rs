@@ -105,7 +105,7 @@ impl ObjectStore for Faulty {
 fn store(objects: &Arc<Faulty>, caches: &Caches) -> Store {
     let timeouts = Timeouts { deadline: Duration::from_secs(3), ..Timeouts::default() };
     let remote = Remote::new("test".into(), timeouts).unwrap();
-    let backend: Arc<dyn Backend> = Arc::new(Bucket::of(objects.clone(), remote, false).unwrap());
+    let backend: Arc<dyn Backend> = Arc::new(Bucket::of(objects.clone(), remote).unwrap());
     let port = CachedPort::with(Some(backend.clone()), None, caches).unwrap();
     Store::of(backend, port, None)
 }

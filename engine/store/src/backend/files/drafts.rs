@@ -67,9 +67,10 @@ impl<'a> Drafts<'a> {
         if !sync_file_system(&open)? {
             open.drain(..).try_for_each(|file| file.sync_all())?;
         }
-        let mut folders = BTreeSet::new();
+        let (mut folders, mut builder) = (BTreeSet::new(), self.files.permissions().directory_builder());
+        builder.recursive(true);
         while let Some(Draft { path, target, replaces, .. }) = self.drafts.last() {
-            fs::create_dir_all(target.parent().expect("every file of a store is in a folder"))?;
+            builder.create(target.parent().expect("every file of a store is in a folder"))?;
             if *replaces { fs::rename(path, target) } else { publish(path, target) }?;
             folders.extend(self.files.folders_of(target).map(Path::to_path_buf));
             self.drafts.pop();

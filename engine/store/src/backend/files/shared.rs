@@ -9,14 +9,18 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::time::SystemTime;
 
+use annals_edn::{Code, Error};
 use bytes::Bytes;
 use tempfile::TempPath;
 use uuid::Uuid;
 
-use super::{Files, Mounts, Owner, entries, if_found, make_folder, sync_folders, trouble};
+use super::{Files, Mounts, Owner, entries, if_found, sync_folders, trouble};
 use crate::backend::Backend;
-use crate::backend::shared::{SharedBackend, WARNINGS, in_doubt};
+use crate::backend::shared::{SharedBackend, in_doubt};
 use crate::{Result, owned};
+
+/// The file in which the operator names the only host that writes to a store on a network file system.
+const WRITER_HOST: &str = ".writer-host";
 
 impl Files {
     /// Opens the directory of a standalone store without reading it.
@@ -25,18 +29,36 @@ impl Files {
         Files::new(dir, Owner::Standalone, Uuid::new_v4().as_u64_pair().1)
     }
 
+    /// Rejects a write from `host` to this store on a network file system of type `kind`, unless no other host can
+    /// write. A host's cached listing may miss the entries of another, whose commits would then be lost.
+    fn expect_only_writer(&self, kind: &str, host: &str) -> Result<()> {
+        let (dir, named) = (self.dir.display(), self.text(WRITER_HOST)?.unwrap_or_default());
+        let message = match named.trim() {
+            "" => format!(
+                "{dir} is on a network file system ({kind}), where writers on two hosts lose transactions"
+            ),
+            named if named == host => return Ok(()),
+            named => format!(
+                "{dir} is on a network file system ({kind}), and only the host '{named}' may write to it"
+            ),
+        };
+        Err(Error::new(Code::Config, message).hint(format!(
+            "use a local disk or a bucket; if no other host writes to it, run 'uname -n > {dir}/{WRITER_HOST}'"
+        )))
+    }
+
     /// Returns false if the file exists, or if the temporary file was collected while this process was frozen.
     fn create_new(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
         let folder = path.parent().expect("every file of a store is in a folder");
         // Only the file `format` creates the store's directory, so one that was removed or unmounted stays missing.
         if folder == self.dir {
-            make_folder(folder)?;
+            self.make_directory(folder)?;
         }
         let (draft, mut file) = self.draft()?;
         let draft = TempPath::try_from_path(draft)?;
         file.write_all(bytes)?;
         file.sync_data()?;
-        make_folder(folder)?;
+        self.make_directory(folder)?;
         match draft.persist_noclobber(path).map_err(|failure| failure.error) {
             Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => Ok(false),
             named => named.map(|()| true),
@@ -126,14 +148,10 @@ impl SharedBackend for Files {
     fn check_listings(&self) -> Result<()> {
         let mounts = Mounts::read();
         let nearest = self.dir.ancestors().find_map(|folder| folder.canonicalize().ok());
-        if let Some(kind) = nearest.and_then(|path| mounts.network_type(&path)) {
-            tracing::warn!(
-                target: WARNINGS,
-                "{} is on a network file system ({kind}); transactions can be lost if several hosts write to it",
-                self.dir.display()
-            );
-        }
-        Ok(())
+        let Some(kind) = nearest.and_then(|path| mounts.network_type(&path)) else { return Ok(()) };
+        // Only Linux has the table of mounts.
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        self.expect_only_writer(kind, host.trim())
     }
 }
 
@@ -145,4 +163,21 @@ fn is_alias(entry: &fs::DirEntry) -> bool {
         || Some((path.canonicalize().ok()?.parent()?.to_owned(), path.parent()?.canonicalize().ok()?));
     entry.file_type().is_ok_and(|kind| kind.is_symlink())
         && parents().is_some_and(|(target, own)| target == own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_named_host_writes_to_a_network_file_system() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::standalone(dir.path());
+        let error = files.expect_only_writer("nfs4", "alpha").unwrap_err();
+        assert!(error.hint_text().unwrap().contains(WRITER_HOST), "{error:?}");
+        fs::write(dir.path().join(WRITER_HOST), "alpha\n").unwrap();
+        files.expect_only_writer("nfs4", "alpha").unwrap();
+        assert_eq!(files.expect_only_writer("nfs4", "beta").unwrap_err().code(), Code::Config);
+        assert_eq!(files.occupant().unwrap(), None, "a store can still be created there");
+    }
 }

@@ -103,3 +103,17 @@ fn a_corrupt_piece_is_removed_only_if_it_is_covered() {
     assert_eq!(store.pieces(INCARNATION).unwrap().len(), 4);
     assert!(store.corrupt_covered_pieces().unwrap().is_empty() && store.verify_names().unwrap().is_empty());
 }
+
+#[test]
+fn a_corrupt_piece_stays_while_the_piece_that_covers_it_is_unreadable() {
+    let ((dir, store), history) = (store(), History::new(4, 1));
+    store.put_root(INCARNATION, 1, &history.index(&store, 1)).unwrap();
+    for (from, to) in [(1, 4), (2, 3)] {
+        store.append(INCARNATION, history.at(from), &history.bodies[from..to]).unwrap();
+        let piece = Piece { first: from as u64 + 1, last: to as u64 };
+        std::fs::write(dir.path().join(piece.file(INCARNATION)), "corrupt").unwrap();
+    }
+    assert_eq!(store.corrupt_covered_pieces().unwrap().len(), 1);
+    store.remove_corrupt_covered_pieces().unwrap();
+    assert_eq!(store.pieces(INCARNATION).unwrap().len(), 2);
+}

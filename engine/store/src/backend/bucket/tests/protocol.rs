@@ -106,7 +106,7 @@ fn bucket(server: &MockServer, timeouts: Timeouts, more: &[(&str, &str)]) -> Buc
     let url = Url::parse("s3://test").unwrap();
     let (objects, _) = connect(Provider::Amazon, &url, &environment(&server.url(), more)).unwrap();
     let remote = Remote::new(url.into(), timeouts).unwrap();
-    Bucket { objects, remote, own: true, is_made: false.into(), uplink: Arc::default() }
+    Bucket { objects, remote, is_made: false.into(), uplink: Arc::default() }
 }
 
 /// The bucket as a backup of `source`.
