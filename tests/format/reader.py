@@ -8,9 +8,11 @@ reader.py STORE DATABASE INDEX [history]  prints what 'annals --store STORE dato
 A standalone database must have a root, and the log entries after it must neither change the schema nor excise.
 """
 
+import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import lz4.block  # type: ignore[import-untyped]
 from blake3 import blake3
@@ -39,6 +41,14 @@ class Store:
             if state := standalone.read_log(log, lambda name: self.root(name).lineage):
                 found[log.name] = self.root(state.root) if state.root else None, state.transactions
         return found
+
+    def manifest(self) -> dict[str, Any]:
+        """What a backup records about its source."""
+        first, content = (self.folder / "annals-manifest").read_bytes().split(b"\n", 1)
+        if first.decode() != f"blake3 {blake3(content).hexdigest()}":
+            raise ValueError("the manifest is corrupt")
+        manifest: dict[str, Any] = json.loads(content)
+        return manifest
 
     def root(self, name: bytes) -> Root:
         return segments.read_root(self.segment(name, segments.ROOT))

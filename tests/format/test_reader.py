@@ -100,6 +100,9 @@ def test_a_new_backup(tmp_path: Path) -> None:
             create("twin", f"[{{:db/ident :twin/{word}}}]")
             server.annals("db", "delete", "twin")
     test_a_store(tmp_path / "backup")
+    recorded = Store(tmp_path / "backup").manifest()["databases"].values()
+    states = sorted((database["name"], database["state"]) for database in recorded)
+    assert states == [("things", "current"), ("twin", "current"), ("twin", "deleted")]
 
 
 @pytest.mark.parametrize("folder", FROZEN, ids=lambda folder: str(folder.relative_to(COMPATIBILITY)))

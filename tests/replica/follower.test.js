@@ -1,4 +1,4 @@
-// A page follows a store that `annals follow` writes, and that a web server on another origin serves.
+// A page follows a store that `annals publish` writes, and that a web server on another origin serves.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { after, test } from "node:test";
@@ -15,7 +15,7 @@ const client = await connect({ profile });
 const db = await client.createDatabase("shop");
 await db.transact([attribute("item/name", "string", { unique: "identity" })]);
 await db.transact(Array.from({ length: ITEMS }, (_, n) => ({ "item/name": `item ${n}` })));
-await annals("backup", "shop", "published");
+await annals("publish", "shop", "published");
 
 // It lets the browser cache every response, as a careless CDN does.
 const files = await serveFiles("published", (response, { search }, content) => {
@@ -41,7 +41,7 @@ test("a subscription follows the store, and reads need no server", async (t) => 
   }, store);
   assert.deepEqual(await page.evaluate("count.current.rows"), [ITEMS]);
 
-  const follow = spawn(ANNALS, ["follow", "cluster", "published", "--every", "1s", "--profile", profile], { stdio: "ignore" });
+  const follow = spawn(ANNALS, ["publish", "shop", "published", "--follow", "--every", "1s", "--profile", profile], { stdio: "ignore" });
   t.after(() => follow.kill());
   for (const added of [1, 2]) {
     await db.transact([{ "item/name": `new ${added}` }]);

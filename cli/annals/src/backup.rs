@@ -3,7 +3,8 @@
 //! A backup is a directory or bucket in the layout of a store, so anything that reads a store can read it. It is copied
 //! the way a member catches up: segments that it already has are not fetched again, and an interrupted copy resumes. A
 //! restore uploads the segments that the cluster is missing, and then publishes a root. A restore into a standalone
-//! store copies all of them.
+//! store copies all of them. The [`manifest`] has what the files of a store cannot show: the cluster, the deletions and
+//! the access rules.
 //!
 //! Nothing here prints. Results are returned, and progress is passed to the callback of a [`progress::Reporter`].
 
@@ -12,15 +13,19 @@ pub mod copy;
 mod destination;
 pub mod follow;
 pub mod history;
+mod inventory;
 pub mod link;
 pub mod location;
+pub mod manifest;
 pub mod member;
 pub mod progress;
 pub mod prune;
 pub mod publish;
+mod recording;
 pub mod reindex;
 pub mod restore;
 pub mod restore_all;
+pub mod restore_rules;
 mod run;
 pub mod source;
 pub mod standalone;

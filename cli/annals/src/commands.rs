@@ -1,6 +1,6 @@
 //! Dispatches subcommands. Each has a module that interprets its arguments and prints its result.
 
-mod access;
+pub mod access;
 mod activity;
 #[cfg(feature = "dev")]
 mod backup;

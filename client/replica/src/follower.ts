@@ -50,7 +50,7 @@ const MAX_WAITING_OPERATIONS = 10_000;
 /** The longest delay that `setTimeout` accepts. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
-/** Opens the newest value of a database in the store at `url`, which `annals backup` or `annals follow` writes. */
+/** Opens the newest value of a database in the store at `url`, which `annals publish` writes. */
 export async function followStore(url: string | URL, options: FollowOptions = {}): Promise<Follower> {
   const { database, pollMs = 10_000, cacheBytes = 128 << 20, timeoutMs = 60_000, onError, wasm } = options;
   checkRange("pollMs", pollMs, 0, MAX_DELAY_MS);

@@ -17,6 +17,7 @@ use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::backend::{self, Backend};
+use crate::backup::manifest::{MANIFEST, names_manifest};
 use crate::owned;
 use crate::store::Store;
 
@@ -33,7 +34,7 @@ impl Store {
             return Ok(());
         }
         self.refuse_foreign_listing()?;
-        self.write_listing()
+        self.write_listing(false)
     }
 
     /// Rejects a location where writing the listing would overwrite someone else's file.
@@ -49,15 +50,21 @@ impl Store {
         }
     }
 
-    fn write_listing(&self) -> Result<()> {
+    /// The listing names the manifest if it `adds_manifest`, or if the previous listing did.
+    pub(crate) fn write_listing(&self, adds_manifest: bool) -> Result<()> {
         self.backend.make()?;
         let lost = self.note_losses()?.then(|| LOST.to_owned());
         let mut written = self.backend.text(LISTING)?;
+        let has_manifest = match written.as_deref().and_then(names_manifest) {
+            Some(is_named) => is_named || adds_manifest,
+            None => self.backend.text(MANIFEST)?.is_some(),
+        };
+        let others = Vec::from_iter(has_manifest.then(|| MANIFEST.to_owned()).into_iter().chain(lost));
         // Repeat until the listing is still accurate after the write, which may have replaced a newer one from another
         // process.
         loop {
             let names: String =
-                self.listable()?.iter().chain(&lost).map(|name| format!("{name}\n")).collect();
+                self.listable()?.iter().chain(&others).map(|name| format!("{name}\n")).collect();
             let listing = format!("{HASH_LINE}{}\n{names}", Hash::of(names.as_bytes()));
             if written.as_ref() == Some(&listing) {
                 return Ok(());
@@ -67,15 +74,17 @@ impl Store {
         }
     }
 
-    /// Checks the listing and the database names, and returns the problems found.
+    /// Checks the listing, the manifest and the database names, and returns the problems found.
     ///
     /// # Errors
     /// If the backend fails.
     pub fn verify_names(&self) -> Result<Vec<Error>> {
         let mut flaws = Vec::from_iter(self.backend.text(LISTING)?.and_then(|text| listed(&text).err()));
-        match self.refuse_losses() {
-            Err(error) if error.code() == Code::DataLoss => flaws.push(error),
-            checked => checked?,
+        for checked in [self.refuse_losses(), self.verify_manifest()] {
+            match checked {
+                Err(error) if error.code() == Code::DataLoss => flaws.push(error),
+                checked => checked?,
+            }
         }
         for (incarnation, name) in self.misnamed()? {
             flaws.push(damaged(&format!("{}, the name of '{name}',", backend::name(incarnation))));
@@ -90,7 +99,7 @@ impl Store {
     /// If the backend fails.
     pub fn mend_names(&self) -> Result<Vec<String>> {
         if !self.is_of_cluster()? && self.backend.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
-            self.write_listing()?;
+            self.write_listing(false)?;
         }
         let mut mended: Vec<(String, String)> = self
             .misnamed()?

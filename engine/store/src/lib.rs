@@ -13,10 +13,11 @@
 //! tails/<32 hex>/<t>-<t>      transactions after the newest root, in a continuous backup
 //! format                      "annals store 1"
 //! listing                     the names in roots, tails and databases, in a backup
+//! annals-manifest             the cluster, the databases and the access rules of a backup
 //! busy/…                      the locks of backups and prunes
 //! ```
 //!
-//! docs/format.md has the details. All but the last two are written once, under a temporary name that is changed when
+//! docs/format.md has the details. All but the last three are written once, under a temporary name that is changed when
 //! the file is durable, so a reader sees a complete file or none. A store is created with its first file, unless
 //! something already refers to its contents, which means that it is not mounted.
 //!
@@ -30,7 +31,7 @@
 //! the wait for a hung disk. `ownership` has the files by which the copies of a cluster notice each other.
 //! [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
 //! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
-//! `transfer` finds and reads lists of segments for another process.
+//! `transfer` finds and reads lists of segments for another process, and `restored` names restored databases.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
 
 // Retries and the counters of requests are used only by the remote backends.
@@ -53,6 +54,7 @@ pub mod parallel;
 mod probe;
 pub mod remote_segments;
 mod repair;
+mod restored;
 pub mod sink;
 mod spans;
 pub mod standalone;
@@ -100,6 +102,7 @@ pub mod internal {
     pub use crate::ownership::{LeaderMark, OwnerFiles, RootFile};
     pub use crate::probe::check_disk_cache;
     pub use crate::repair::{register_root, repair, serve_all};
+    pub use crate::restored::{is_restored_at, restored_incarnation};
     pub use crate::standalone::log::load::{base_of_load, load};
     pub use crate::transfer::{has_all, reachable, stored_anywhere};
 }

@@ -15,10 +15,10 @@ pub struct BackupArguments {
     /// The database to back up
     #[arg(required_unless_present = "all")]
     pub database: Option<String>,
-    /// The destination: a directory, or a URL such as s3://bucket/backups; it can hold any number of databases
+    /// The destination: a directory, or a URL such as s3://bucket/backups; it can hold any number of databases of one cluster
     #[arg(required_unless_present = "all", value_name = "LOCATION")]
     pub location: Option<String>,
-    /// Back up all databases to this location
+    /// Back up all databases and the access rules to this location
     #[arg(long, value_name = "LOCATION", conflicts_with = "database")]
     pub all: Option<String>,
 }
@@ -36,7 +36,7 @@ pub enum BackupCommand {
         /// The directory or URL of the backup
         #[arg(value_name = "LOCATION")]
         location: String,
-        /// How many restore points to keep per database name, including those of earlier databases with that name
+        /// How many restore points to keep per database name, including those of deleted databases with that name
         #[arg(long, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         keep: usize,
         /// Report what would be removed, without removing it
@@ -53,11 +53,11 @@ pub struct RestoreArguments {
     /// The name of the database in the backup, or the id of an earlier database, as shown by 'annals backup list'
     #[arg(required_unless_present = "all")]
     pub database: Option<String>,
-    /// Restore every database of the backup, except those that an earlier run has restored
+    /// Restore every database that was not deleted, and the access rules if the cluster has none; can be repeated
     #[arg(long, conflicts_with_all = ["database", "name", "t"])]
     pub all: bool,
-    /// With --all, first apply the access rules in this file, from 'annals clone --save-access' or 'annals access export'
-    #[arg(long, value_name = "FILE", conflicts_with = "database")]
+    /// With --all, the access rules: a file from 'annals access export', 'none', or 'backup' for those of the backup even if outdated
+    #[arg(long, value_name = "RULES", conflicts_with = "database")]
     pub access: Option<PathBuf>,
     /// The name of the restored database [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]
@@ -97,7 +97,7 @@ pub struct CloneArguments {
     pub from: String,
     /// The destination: a directory, or a URL such as s3://bucket/copy
     pub to: String,
-    /// Save the access rules of the stopped member to this new private file, for 'annals restore --all --access'
+    /// Also save the access rules of the stopped member to this new private file, for 'annals access import'
     #[arg(long, value_name = "FILE")]
     pub save_access: Option<PathBuf>,
     /// The shared store of the stopped member [default: the one that its data directory names]

@@ -12,7 +12,8 @@ use super::copy::Copied;
 use super::history::Existing;
 use super::progress::{Event, Reporter};
 use super::prune::{prune, retention};
-use super::source::{Mode, Seen, Source};
+use super::recording::CopyPlan;
+use super::source::{Mode, Seen, Source, goals};
 use super::{REST_FACTOR, blocking, location};
 
 /// How long a superseded restore point is kept for readers that are still using it.
@@ -64,8 +65,7 @@ impl ContinuousBackup {
             (self.seen, self.existing, self.last_check) =
                 (Seen::default(), Existing::Check, Some(Instant::now()));
         }
-        let mode = Mode::Continuous(self.existing);
-        let copied = self.source.copy_new(&self.to, &mut self.seen, mode, &self.reporter, new).await;
+        let copied = self.copy_changes(new).await;
         if copied.is_ok() {
             self.existing = Existing::Trust;
         }
@@ -77,6 +77,27 @@ impl ContinuousBackup {
             self.prune_due = Instant::now() + begun.elapsed() * REST_FACTOR;
         }
         copied
+    }
+
+    /// Records the access rules and the deletions, and then copies the new transactions.
+    async fn copy_changes(&mut self, new: &mut Vec<Copied>) -> Result<(), Error> {
+        let mut databases = self.source.changed_databases(&mut self.seen).await?;
+        // The backup may always be one pass behind, so only the first copy of a database has a goal.
+        let first = goals(&databases).filter(|(incarnation, _)| !self.seen.has_copied(*incarnation));
+        let recorded = self.source.record(&self.to, CopyPlan::all(first)).await;
+        if let Err(error) = &recorded {
+            // A cluster without a majority cannot confirm its rules, but a member may still have new transactions.
+            if !is_transient(error) {
+                return recorded;
+            }
+            databases.retain(|database| self.seen.has_copied(database.incarnation));
+        }
+        let mode = Mode::Continuous(self.existing);
+        self.source
+            .copy_changed(databases, &self.to, mode, &self.reporter, new)
+            .await?
+            .update(&mut self.seen)?;
+        recorded
     }
 
     /// Prunes once more than `keep` restore points can be removed.
@@ -101,8 +122,8 @@ fn surplus(store: &Store, keep: usize) -> Result<usize, Error> {
     Ok(by_name.into_values().map(|count| count.saturating_sub(keep)).sum())
 }
 
-/// Whether a later pass may succeed: a server or the storage is unavailable, full or overloaded.
+/// Whether a later pass may succeed: a server or the storage is unavailable, slow, full or overloaded.
 pub fn is_transient(error: &Error) -> bool {
     error.kind() == Kind::Unavailable
-        || matches!(error.code(), Code::Storage | Code::DiskFull | Code::Overloaded)
+        || matches!(error.code(), Code::Storage | Code::DiskFull | Code::Overloaded | Code::DeadlineExceeded)
 }

@@ -60,6 +60,7 @@ pub fn open_store(argument: &str) -> Result<Store, Error> {
 
 /// Prepares a location for copying, and creates a backup there if it has none.
 pub fn create_if_missing(location: &Location, reporter: &Reporter) -> Result<(), Error> {
+    expect_outside_stores(location)?;
     let store = Store::open(&location.url())?;
     store.refuse_cluster()?;
     store.refuse_published(None)?;
@@ -71,23 +72,48 @@ pub fn create_if_missing(location: &Location, reporter: &Reporter) -> Result<(),
     Ok(())
 }
 
+/// Rejects a member's data directory and its parts, and a directory below a published copy, whose readers would get it.
+pub(super) fn expect_outside_stores(location: &Location) -> Result<(), Error> {
+    let Some(dir) = annals_store::directory(&location.url()) else { return Ok(()) };
+    let dir = dir.canonicalize().unwrap_or(dir);
+    let is_part = dir.ends_with("store") || dir.ends_with("raft");
+    if is_data_directory(&dir) || (is_part && dir.parent().is_some_and(is_data_directory)) {
+        let message =
+            format!("{location} belongs to the data directory of a member, so it cannot hold a copy");
+        return Err(Error::new(Code::Config, message).hint(
+            "the source comes first and the destination second, as in 'annals clone DATA_DIR LOCATION'",
+        ));
+    }
+    let is_published = |dir: &&Path| ["format", "published"].iter().all(|file| dir.join(file).is_file());
+    let Some(published) = dir.ancestors().skip(1).find(is_published) else { return Ok(()) };
+    let message =
+        format!("{location} is in the published copy {}, whose readers would get it", published.display());
+    Err(Error::new(Code::Config, message).hint("use a location outside of it"))
+}
+
+/// Opens a backup that this process has created or found earlier.
+pub(super) fn open_created(location: &Location) -> Result<Store, Error> {
+    let store = Store::open(&location.url())?;
+    if store.is_there()? {
+        return Ok(store);
+    }
+    let message = format!("the backup in {location} has disappeared");
+    Err(Error::new(Code::Storage, message).hint("check that it is mounted"))
+}
+
 /// Opens an existing backup that fetches missing segments from `source`. `count` receives the size of each.
 pub(super) fn open_fetching(
     location: &Location,
     source: Arc<RemoteSegments>,
     count: impl Fn(u64) + Send + Sync + 'static,
 ) -> Result<Store, Error> {
-    let url = location.url();
-    if !Store::open(&url)?.is_there()? {
-        let message = format!("the backup in {location} has disappeared");
-        return Err(Error::new(Code::Storage, message).hint("check that it is mounted"));
-    }
+    open_created(location)?;
     let counted = move |names: &[_]| {
         let found = source(names)?;
         found.iter().for_each(|(_, stored)| count(stored.len() as u64));
         Ok(found)
     };
-    Store::own_at(&url, Arc::new(counted))
+    Store::own_at(&location.url(), Arc::new(counted))
 }
 
 /// Fetches segments from the transactors of a profile.

@@ -15,13 +15,15 @@ use annals_db::{Db, Lineage, T, TxBody};
 use annals_store::internal::is_damage;
 use annals_store::parallel::for_each;
 use annals_store::{Location, Store};
-use annals_transactor::internal::{LoggedDatabase, LoggedTransaction};
+use annals_transactor::internal::{LoggedDatabase, LoggedTransaction, StoppedMember};
 
 use super::copy::{Copied, no_transactions};
 use super::destination::Destination;
 use super::history::{Existing, NewRoot, diverged, instant_of};
+use super::inventory::Inventory;
 use super::location;
 use super::progress::{Event, Reporter};
+use super::recording::{CopyPlan, Recorder};
 use super::restore::{NOVELTY_BYTES, temporary_directory};
 
 pub use stores::MemberStores;
@@ -51,9 +53,11 @@ struct Recovery<'a> {
     to: Destination,
 }
 
-/// Copies `databases` to the backup in `to`, which is created if necessary, and returns a result for each.
+/// Copies `member`, whose log was last written at `stopped_ms`, to the backup in `to`, which is created if necessary.
+/// Returns a result for each of its databases.
 pub fn copy_all(
-    databases: &[LoggedDatabase],
+    member: &StoppedMember,
+    stopped_ms: i64,
     stores: &MemberStores,
     to: &Location,
     reporter: &Reporter,
@@ -61,6 +65,9 @@ pub fn copy_all(
     let directory = temporary_directory()?;
     let scratch = Store::own(directory.path(), stores.segments(None))?;
     location::create_if_missing(to, reporter)?;
+    let (databases, inventory) = (&member.databases, Inventory::of_member(member, stopped_ms));
+    let plan = CopyPlan::all(databases.iter().map(|database| (database.incarnation, T(database.t))));
+    Recorder::open(to)?.record(inventory, &plan, |inventory| inventory.origins(stores.segments(None)))?;
     let (transfer, done) = (reporter.start_transfer(), AtomicUsize::new(0));
     let to = Destination::open(to, stores.segments(Some(&scratch)), transfer.counter(), reporter.clone())?;
     let recovery = Recovery { stores, scratch, to };

@@ -1,11 +1,13 @@
 //! The retention policy of a backup, and removal of the restore points that it does not keep.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
-use annals_client::Error;
+use annals_client::{Code, Error};
 use annals_db::segment::Hash;
-use annals_store::{Collected, Kept, Location, Store};
+use annals_store::{Collected, Kept, Listed, Location, Store};
 
+use super::manifest::{DatabaseState, Manifest};
 use super::{blocking, location};
 use crate::point::now_ms;
 
@@ -42,21 +44,22 @@ pub(super) fn prune(
 }
 
 /// Keeps the newest `keep` restore points of each database name, and any that was the newest within `grace`. Those of
-/// earlier databases of a name count as its oldest: otherwise they would stay forever, with any data excised since.
-/// Databases that were in use at the same time belong to different clusters, and each keeps its own.
+/// deleted databases of a name count as its oldest: otherwise they would stay forever, with any data excised since. A
+/// database whose deletion is not recorded may be in use in another cluster, and keeps its own.
 pub(super) fn retention(store: &Store, keep: usize, grace: Duration) -> Result<Retention, Error> {
+    let (listed, manifest) = (store.databases()?, Manifest::read(store)?);
     let (all, mut retention) = (store.list()?, Retention::default());
     expect_readable(&all)?;
+    expect_all_read(&listed, &all)?;
     let now = now_ms();
     for same_name in all.chunk_by(|x, y| x.name == y.name) {
-        let (mut newer, mut replaced_at, mut successor_created) = (0, i64::MAX, i64::MAX);
+        let (mut newer, mut replaced_at) = (0, i64::MAX);
         for (age, database) in same_name.iter().rev().enumerate() {
             let before = retention.roots.len();
             let created = database.incarnation.created().unwrap_or(i64::MIN);
-            if database.last().map_or(created, |last| last.instant.max(created)) > successor_created {
+            if manifest.state(database.incarnation) != DatabaseState::Deleted {
                 (newer, replaced_at) = (0, i64::MAX);
             }
-            successor_created = successor_created.min(created);
             for point in database.roots.iter().rev() {
                 match newer < keep || now.saturating_sub(replaced_at) < grace.as_millis() as i64 {
                     true => retention.roots.push(point.root),
@@ -72,6 +75,17 @@ pub(super) fn retention(store: &Store, keep: usize, grace: Duration) -> Result<R
         }
     }
     Ok(retention)
+}
+
+/// A restore point that was `listed`, but then reported as missing, would otherwise lose its segments.
+fn expect_all_read(listed: &[Listed], all: &[Kept]) -> Result<(), Error> {
+    let read = all.iter().flat_map(|it| it.roots.iter().map(|point| (it.incarnation, point.number)));
+    let read: HashSet<_> = read.collect();
+    let mut files = listed.iter().flat_map(|it| it.numbers.iter().map(|number| (it.incarnation, *number)));
+    let Some((incarnation, number)) = files.find(|file| !read.contains(file)) else { return Ok(()) };
+    let file = annals_db::layout::root(incarnation, number);
+    Err(Error::new(Code::Storage, format!("cannot prune, because {file} is listed, but cannot be read"))
+        .hint("try again"))
 }
 
 /// An unreadable restore point may need any segment, so nothing can be pruned.

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 
 use super::history::{Existing, add_restore_point};
 use super::progress::Reporter;
+use super::recording::CopyPlan;
 use super::source::Source;
 use super::{INDEX_TIMEOUT, blocking, copy, location, restore};
 
@@ -126,8 +127,9 @@ impl Reindexed {
     }
 
     /// Adds the rebuilt database to the backup in `to`, as its newest restore point.
-    pub async fn back_up(&self, to: &Location, reporter: &Reporter) -> Result<(), Error> {
+    pub async fn back_up(&self, source: &Source, to: &Location, reporter: &Reporter) -> Result<(), Error> {
         location::create_if_missing(to, reporter)?;
+        source.record(to, CopyPlan::one(self.old.incarnation, self.t)).await?;
         let transfer = reporter.start_transfer();
         let scratch = self.scratch.clone();
         let segments: Arc<RemoteSegments> = Arc::new(move |names| {

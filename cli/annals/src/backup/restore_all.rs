@@ -1,12 +1,12 @@
-//! Restores every database of a backup. A database that an earlier run has restored is recognized by its history, so a
-//! run can be repeated, also after applications have written to it.
+//! Restores the current databases of a backup. A database that an earlier run has restored is recognized by its
+//! incarnation and its history, so a run can be repeated, also after applications have written to it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use annals_client::{Code, Error, Kind};
 use annals_db::{Db, T};
-use annals_store::internal::is_damage;
+use annals_store::internal::{is_damage, is_restored_at};
 use annals_store::{CachedPort, Caches, Kept, Location, SegmentPort, Store, open_root};
 use annals_wire::v1;
 use futures_util::stream::{self, StreamExt};
@@ -14,6 +14,7 @@ use futures_util::stream::{self, StreamExt};
 use super::cluster::Cluster;
 use super::copy::{incarnation, root};
 use super::history::instant_of;
+use super::manifest::{DatabaseState, Manifest};
 use super::progress::{Event, Reporter};
 use super::restore::{self, Restored};
 use super::{blocking, location, standalone};
@@ -39,6 +40,8 @@ pub enum Restoration {
     Restored(Restored),
     /// The target already has the backup's transactions, which end at this t.
     Present(T),
+    /// It is not restored, because it has this state.
+    Skipped(DatabaseState),
 }
 
 impl Target {
@@ -55,16 +58,25 @@ impl Target {
         Ok(Target::Cluster(ClusterTarget { cluster, existing, segments }))
     }
 
-    /// Restores the newest database of each name in `store`, and calls `on_result` for each, in order. Returns an error
-    /// only if the backup or the target is unusable.
+    /// Whether it is a cluster that has any database.
+    pub fn has_databases(&self) -> bool {
+        matches!(self, Target::Cluster(target) if !target.existing.is_empty())
+    }
+
+    /// Restores the current database of each name in `store`, and calls `on_result` for each name. Returns an error only
+    /// if the backup or the target is unusable.
     pub async fn restore_all<E: From<Error>>(
         &self,
         store: &Store,
+        manifest: &Manifest,
         reporter: &Reporter,
         mut on_result: impl FnMut(&str, Result<Restoration, Error>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let listed = store.clone();
-        let databases = blocking(move || newest_databases(&listed)).await?;
+        let (listed, manifest) = (store.clone(), manifest.clone());
+        let Selection { databases, skipped } = blocking(move || select(&listed, &manifest)).await?;
+        for (name, state) in skipped {
+            on_result(&name, Ok(Restoration::Skipped(state)))?;
+        }
         let (transfer, total) = (reporter.start_transfer(), databases.len());
         let count = transfer.counter();
         // The transfers of the databases overlap, so they are reported as one.
@@ -125,15 +137,33 @@ impl Target {
 /// A database with its name, or the reason why it cannot be read.
 type NamedDatabase = (String, Result<Kept, Error>);
 
-/// The newest database of each name, and those that have lost all their roots.
-fn newest_databases(store: &Store) -> Result<Vec<NamedDatabase>, Error> {
-    let (all, mut cut_short) = (store.list()?, store.cut_short()?);
+/// What a restore does with each name in a backup.
+#[derive(Default)]
+struct Selection {
+    databases: Vec<NamedDatabase>,
+    skipped: Vec<(String, DatabaseState)>,
+}
+
+/// Selects the newest current database of each name, and those that have lost all their roots.
+fn select(store: &Store, manifest: &Manifest) -> Result<Selection, Error> {
+    let (all, mut cut_short, mut selection) = (store.list()?, store.cut_short()?, Selection::default());
     all.iter().for_each(|database| drop(cut_short.remove(&database.incarnation)));
-    let newest = all.chunk_by(|x, y| x.name == y.name).map(|namesakes| match namesakes {
-        [only] => (only.name.clone(), Ok(only.clone())),
-        _ => (namesakes[0].name.clone(), restore::find(store, &namesakes[0].name)),
-    });
-    Ok(newest.chain(cut_short.into_iter().map(|(id, error)| (id.to_hex(), Err(error)))).collect())
+    cut_short.retain(|incarnation, _| manifest.state(*incarnation) == DatabaseState::Current);
+    for namesakes in all.chunk_by(|x, y| x.name == y.name) {
+        let newest = namesakes.last().expect("a chunk is not empty");
+        let is_current = |database: &&Kept| manifest.state(database.incarnation) == DatabaseState::Current;
+        let name = newest.name.clone();
+        match Vec::from_iter(namesakes.iter().filter(is_current))[..] {
+            [] => selection.skipped.push((name, manifest.state(newest.incarnation))),
+            [only] => selection.databases.push((name, Ok(only.clone()))),
+            // This fails if it cannot be determined which one is the newest.
+            [.., last] => {
+                selection.databases.push((name, restore::find(store, &newest.name).map(|_| last.clone())))
+            }
+        }
+    }
+    selection.databases.extend(cut_short.into_iter().map(|(id, error)| (id.to_hex(), Err(error))));
+    Ok(selection)
 }
 
 /// The indexed part of a cluster's database. That of a restored one has everything that was restored.
@@ -144,10 +174,12 @@ fn open_indexed(segments: Arc<dyn SegmentPort>, info: &v1::DatabaseInfo) -> Resu
     Ok(Some(Db::open(open_root(segments, incarnation(info)?, root(&info.root_hash)?)?.0)))
 }
 
-/// Fails unless `existing` has the last transaction of `database`, which is in `store`.
+/// Fails unless a restore of `database`, which is in `store`, has created `existing`.
 fn expect_present(store: &Store, database: &Kept, existing: Option<Db>) -> Result<Restoration, Error> {
     let (t, name) = (restore::verified_end(store, database)?, &database.name);
     if let Some((existing, (backup, _))) = existing.zip(store.open_remaining(database.incarnation)?)
+        && existing.incarnation() != database.incarnation
+        && is_restored_at(existing.incarnation(), t)
         && instant_of(&existing, t)? == instant_of(&backup, t)?
     {
         return Ok(Restoration::Present(t));

@@ -10,7 +10,9 @@ use annals_store::{Kept, Listed, Location, Point, RemoteSegments, Store};
 use super::cluster::Cluster;
 use super::copy::{Copied, Index, SourceDatabase, is_empty_or_deleted};
 use super::history::Existing;
+use super::manifest::{Manifest, expect_finished};
 use super::progress::{Event, Reporter};
+use super::recording::CopyPlan;
 use super::{blocking, location, restore};
 
 /// The maximum number of passes of a store move. Under a constant write load, every pass finds new transactions.
@@ -40,12 +42,33 @@ pub(super) struct Seen {
     roots: HashMap<Incarnation, Point>,
 }
 
+/// How far a pass has copied each database, and the error of the first that it could not copy.
+pub(super) struct PassResult {
+    reached: Vec<(Incarnation, T)>,
+    failure: Option<Error>,
+}
+
+impl Seen {
+    /// Whether any transaction of a database has been copied.
+    pub(super) fn has_copied(&self, incarnation: Incarnation) -> bool {
+        self.copied_up_to.get(&incarnation).is_some_and(|t| *t > T(0))
+    }
+}
+
+impl PassResult {
+    /// Adds the progress to `seen`, and returns the error.
+    pub(super) fn update(self, seen: &mut Seen) -> Result<(), Error> {
+        seen.copied_up_to.extend(self.reached);
+        self.failure.map_or(Ok(()), Err)
+    }
+}
+
 impl Source {
     /// Adds a restore point of the database `name` to the backup in `to`, which is created if necessary.
     pub async fn back_up(&self, name: &str, to: &Location, reporter: &Reporter) -> Result<Copied, Error> {
         // This comes first, so that a mistyped name or a denied request leaves no empty backup behind.
         let database = self.find(name).await?;
-        self.prepare_backup(to, reporter).await?;
+        self.prepare_backup(to, CopyPlan::one(database.incarnation, database.t), reporter).await?;
         self.copy(database, to, Mode::Checkpoint, reporter).await
     }
 
@@ -68,16 +91,18 @@ impl Source {
                 blocking(move || verified_databases(&store)).await?
             }
         };
-        self.prepare_backup(to, reporter).await?;
+        self.prepare_backup(to, CopyPlan::all(goals(&databases)), reporter).await?;
         let named =
             |database: &SourceDatabase, result: Result<Copied, Error>| on_result(&database.name, result);
         self.copy_each(databases, to, Mode::Checkpoint, reporter, named).await?;
         // A cluster creates its store with its first index, which this copy may have triggered.
-        Ok(location::open(to)?.refuse_cluster()?)
+        location::open(to)?.refuse_cluster()?;
+        Ok(self.finish_copy(to).await?)
     }
 
-    async fn prepare_backup(&self, to: &Location, reporter: &Reporter) -> Result<(), Error> {
+    async fn prepare_backup(&self, to: &Location, plan: CopyPlan, reporter: &Reporter) -> Result<(), Error> {
         location::create_if_missing(to, reporter)?;
+        self.record(to, plan).await?;
         match self {
             // A new root replaces whatever is broken.
             Source::Cluster(_) => Ok(()),
@@ -89,14 +114,25 @@ impl Source {
     pub async fn copy_all(&self, to: &Location, reporter: &Reporter) -> Result<Vec<Copied>, Error> {
         self.expect_access().await?;
         location::create_if_missing(to, reporter)?;
+        let (mut seen, mut new) = (Seen::default(), Vec::new());
+        let databases = self.changed_databases(&mut seen).await?;
+        self.record(to, CopyPlan::all(goals(&databases))).await?;
         self.repair_ends(to, reporter).await?;
-        let mut new = Vec::new();
-        self.copy_new(to, &mut Seen::default(), Mode::Checkpoint, reporter, &mut new).await?;
+        self.copy_changed(databases, to, Mode::Checkpoint, reporter, &mut new).await?.update(&mut seen)?;
         self.expect_complete().await.map_err(|error| match error.code() {
             Code::DataLoss => partial_copy(&error, to),
             _ => error,
         })?;
+        self.finish_copy(to).await?;
         Ok(new)
+    }
+
+    /// Records the deletions and the access changes that were made during a copy of all databases. Fails if the source is
+    /// itself an unfinished copy.
+    async fn finish_copy(&self, to: &Location) -> Result<(), Error> {
+        self.record(to, CopyPlan::all([])).await?;
+        let Source::Store(store) = self.clone() else { return Ok(()) };
+        blocking(move || expect_finished(&Manifest::read(&store)?.unfinished(&store)?)).await
     }
 
     /// Makes `to` a cluster's store and copies to it until nothing is new, calling `on_copied` for each database that
@@ -107,13 +143,17 @@ impl Source {
         reporter: &Reporter,
         mut on_copied: impl FnMut(&Copied) -> Result<(), E>,
     ) -> Result<(), E> {
+        location::expect_outside_stores(to)?;
         let store = Store::open(&to.url())?;
         store.try_place()?;
         store.take_for_cluster()?;
         let mut seen = Seen::default();
         for _ in 0..MAX_MOVE_PASSES {
             let mut new = Vec::new();
-            self.copy_new(to, &mut seen, Mode::Checkpoint, reporter, &mut new).await?;
+            let databases = self.changed_databases(&mut seen).await?;
+            self.copy_changed(databases, to, Mode::Checkpoint, reporter, &mut new)
+                .await?
+                .update(&mut seen)?;
             if new.is_empty() {
                 break;
             }
@@ -122,20 +162,24 @@ impl Source {
         Ok(self.expect_complete().await?)
     }
 
-    /// Copies each database that has advanced beyond what has been `seen`, and adds those that had new data to `new`.
-    /// If some cannot be copied, returns the error of the first.
-    pub(super) async fn copy_new(
-        &self,
-        to: &Location,
-        seen: &mut Seen,
-        mode: Mode,
-        reporter: &Reporter,
-        new: &mut Vec<Copied>,
-    ) -> Result<(), Error> {
+    /// The databases that have advanced beyond what has been `seen`, or cannot be read.
+    pub(super) async fn changed_databases(&self, seen: &mut Seen) -> Result<Vec<SourceDatabase>, Error> {
         let mut databases = self.databases(seen).await?;
         databases.retain(|it| {
             it.failure().is_some() || seen.copied_up_to.get(&it.incarnation).is_none_or(|t| *t < it.t)
         });
+        Ok(databases)
+    }
+
+    /// Copies `databases`, and adds those that had new data to `new`.
+    pub(super) async fn copy_changed(
+        &self,
+        databases: Vec<SourceDatabase>,
+        to: &Location,
+        mode: Mode,
+        reporter: &Reporter,
+        new: &mut Vec<Copied>,
+    ) -> Result<PassResult, Error> {
         let (mut reached, mut failure) = (Vec::new(), None);
         let collect = |database: &SourceDatabase, result: Result<Copied, Error>| {
             match result {
@@ -150,8 +194,7 @@ impl Source {
         };
         self.copy_each(databases, to, mode, reporter, collect).await?;
         // Only now does the listing have them.
-        seen.copied_up_to.extend(reached);
-        failure.map_or(Ok(()), Err)
+        Ok(PassResult { reached, failure })
     }
 
     /// Fails unless this client may copy from the source.
@@ -285,6 +328,11 @@ impl Source {
             }
         }
     }
+}
+
+/// The t that a copy of each database must reach. One that cannot be read has at least one transaction.
+pub(super) fn goals(databases: &[SourceDatabase]) -> impl Iterator<Item = (Incarnation, T)> {
+    databases.iter().map(|it| (it.incarnation, if it.failure().is_some() { it.t.max(T(1)) } else { it.t }))
 }
 
 /// The databases of `store` that have a restore point. Reads only the roots that are not in `roots`, and updates that.

@@ -5,6 +5,7 @@ use annals_db::segment::Hash;
 use annals_store::{Location, Store};
 
 use super::history::isolating_failures;
+use super::manifest::{Manifest, expect_finished};
 use super::progress::Reporter;
 use super::source::{Source, broken_tails};
 use super::{blocking, location, standalone};
@@ -25,6 +26,8 @@ pub struct Verification {
     pub warnings: Vec<String>,
     /// Whether the location is a standalone store.
     pub is_standalone: bool,
+    /// Set if the backup does not have everything that a copy has set out to write.
+    pub unfinished: Option<Error>,
     roots: Vec<Hash>,
     corrupt: Vec<Hash>,
 }
@@ -40,6 +43,12 @@ pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verificatio
         let covered = store.corrupt_covered_pieces()?.into_iter();
         result.problems.extend(covered.map(|file| format!("{file} is corrupt, but other files cover it")));
         result.read_roots(&store)?;
+        match Manifest::read(&store) {
+            Ok(manifest) => result.unfinished = expect_finished(&manifest.unfinished(&store)?).err(),
+            // That is one of the problems.
+            Err(error) if error.code() == Code::DataLoss => {}
+            Err(error) => return Err(error),
+        }
         if let Some(store) = standalone::open(&backup)? {
             let found = store.inspect()?;
             // A log that is out of date has also been reported as an unreadable root.

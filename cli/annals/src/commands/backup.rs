@@ -1,30 +1,32 @@
 //! `annals backup`, `restore` and `fork`, and the output that all backup commands share.
 
+mod restoring;
+
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
 use annals_client::{Code, Error};
-use annals_db::T;
 use annals_edn::internal::counted;
 use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::HumanBytes;
 
-use super::{access, connect};
-use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments};
+use super::connect;
+use crate::args::{BackupArguments, BackupCommand, ForkArguments};
 use crate::backup::cluster::Cluster;
 use crate::backup::copy::{Copied, is_empty_or_deleted};
+use crate::backup::manifest::{DatabaseState, Manifest};
 use crate::backup::progress::{Event, Reporter};
-use crate::backup::restore::{self, Restored};
-use crate::backup::restore_all::{Restoration, Target};
 use crate::backup::source::Source;
-use crate::backup::{history, location, prune, standalone};
+use crate::backup::{history, location, prune, restore, standalone};
 use crate::commands::Outcome;
 use crate::failure::Failure;
 use crate::output::progress::{Progress, around};
 use crate::output::{line, note};
+
+pub use restoring::restore;
 
 /// The source argument that means the cluster of the profile.
 pub const CLUSTER: &str = "cluster";
@@ -83,11 +85,17 @@ async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {
 fn list(store: &Store) -> Outcome {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["database", "t", "committed"]);
-    let all = store.list()?;
+    let (all, manifest) =
+        (store.list()?, Manifest::read(store).inspect_err(|error| note(error.message())).unwrap_or_default());
     let points = store.read_each(&all, history::restore_points)?;
     for (at, (database, points)) in all.iter().zip(points).enumerate() {
         let is_earlier = all.get(at + 1).is_some_and(|next| next.name == database.name);
-        let id = is_earlier.then(|| format!("an earlier one: {}", database.incarnation.to_hex()));
+        let id = match manifest.state(database.incarnation) {
+            _ if is_earlier => Some(format!("an earlier one: {}", database.incarnation.to_hex())),
+            DatabaseState::Deleted => Some("deleted".to_owned()),
+            DatabaseState::Former => Some("deleted, or of another cluster".to_owned()),
+            DatabaseState::Current => None,
+        };
         for point in &database.unreadable {
             note(format_args!(
                 "{} of '{}' cannot be read: {}",
@@ -107,71 +115,6 @@ fn list(store: &Store) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: RestoreArguments) -> Outcome {
-    let (to, store) = (selected_store(profile, stores)?, open_backup(&arguments.location)?);
-    // clap requires either --all or a database.
-    let Some(database) = arguments.database else {
-        return restore_all(profile, to, &store, arguments.access.as_deref()).await;
-    };
-    let database = restore::find(&store, &database)?;
-    let (name, t) = (arguments.name.unwrap_or_else(|| database.name.clone()), arguments.t.map(T));
-    let restored = match to.map(location::destination).transpose()? {
-        Some(to) => standalone::restore(&to, store, database, &name, t, &reporter()).await?,
-        None => restore::run(&connect(profile)?, store, database, &name, t, &reporter()).await?,
-    };
-    line(restored_line(&name, &restored))?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Applies the access rules in `rules`, and then restores all databases. If some fail, ends with the error of the first.
-async fn restore_all(
-    profile: Option<&Path>,
-    to: Option<&str>,
-    store: &Store,
-    rules: Option<&Path>,
-) -> Outcome {
-    let target = match (to, rules) {
-        (Some(_), Some(_)) => {
-            let error = Error::new(Code::Config, "a standalone store has no access rules");
-            return Err(error.hint("omit --access, or restore into a cluster").into());
-        }
-        (Some(to), None) => Target::Standalone(location::destination(to)?),
-        (None, _) => {
-            let cluster = open_cluster(profile)?;
-            // No database may be readable before the rules that restrict it apply.
-            if let Some(file) = rules {
-                access::import(&cluster.client, file).await?;
-            }
-            Target::cluster(cluster).await?
-        }
-    };
-    let (mut failure, mut is_empty) = (None, true);
-    let print = |name: &str, result: Result<Restoration, Error>| {
-        is_empty = false;
-        match result {
-            Ok(Restoration::Restored(restored)) => line_around_progress(restored_line(name, &restored))?,
-            Ok(Restoration::Present(t)) => {
-                line_around_progress(format!("{name} is already restored as of t {}", t.0))?
-            }
-            Err(error) if is_empty_or_deleted(&error) => note(format_args!("skipping: {}", error.message())),
-            Err(error) => {
-                note(format_args!("cannot restore {name}: {}", error.message()));
-                failure = failure.take().or(Some(error));
-            }
-        }
-        Ok::<(), Failure>(())
-    };
-    target.restore_all(store, &reporter(), print).await?;
-    if is_empty {
-        note("the backup has no databases");
-    }
-    failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
-}
-
-fn restored_line(name: &str, Restored { t, bytes }: &Restored) -> String {
-    format!("restored {name} as of t {t}; {} copied", HumanBytes(*bytes))
-}
-
 pub async fn fork(profile: Option<&Path>, stores: &[String], arguments: ForkArguments) -> Outcome {
     let ForkArguments { database, name } = arguments;
     let t = match selected_store(profile, stores)? {
@@ -184,6 +127,14 @@ pub async fn fork(profile: Option<&Path>, stores: &[String], arguments: ForkArgu
     };
     line(format_args!("forked {database} at t {t} as {name}"))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns that a copy of `from`, which is the store of a cluster, may be missing recent transactions.
+pub(super) fn warn_of_cluster_store(from: &Location) {
+    note(format_args!(
+        "warning: {from} is the store of a cluster, so transactions and databases that are not indexed yet are \
+         missing; to include them, clone '{CLUSTER}' or the data directory of a stopped member"
+    ));
 }
 
 /// Opens a source argument: [`CLUSTER`], or the location of a store or backup.

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use annals_client::{Code, Error};
 use annals_store::Location;
 
-use super::backup::{CLUSTER, open_source, print_copied, reporter};
+use super::backup::{CLUSTER, open_source, print_copied, reporter, warn_of_cluster_store};
 use crate::args::{CloneArguments, FollowArguments, StoreCommand};
 use crate::backup::follow::{ContinuousBackup, is_transient};
 use crate::backup::source::Source;
@@ -40,10 +40,7 @@ pub async fn clone(profile: Option<&Path>, arguments: CloneArguments) -> Outcome
         (false, _) => new.iter().try_for_each(|copied| print_copied(copied, &to))?,
     }
     if is_indexed_only {
-        note(format_args!(
-            "warning: {from} is the store of a cluster, so transactions and databases that are not indexed yet are \
-             missing; to include them, clone '{CLUSTER}' or the data directory of a stopped member"
-        ));
+        warn_of_cluster_store(&from);
     }
     Ok(ExitCode::SUCCESS)
 }

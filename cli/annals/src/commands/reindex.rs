@@ -31,7 +31,7 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: ReindexAr
     let (t, lost) = (rebuilt.t.0, print(&rebuilt.indexes)?);
     expect_trusted(&rebuilt)?;
     if let Some(to) = &to {
-        rebuilt.back_up(to, &reporter).await?;
+        rebuilt.back_up(&source, to, &reporter).await?;
         line(format_args!("{database} up to t {t} is in {to}, with the rebuilt indexes"))?;
     }
     let mut next = how_to_install(&source, to.is_some());

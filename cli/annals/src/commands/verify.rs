@@ -32,7 +32,14 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
     let intact = format!("{}, {} verified", counted(result.segments, "segment"), HumanBytes(result.bytes));
     let repaired = if found > left { format!(", {} repaired", found - left) } else { String::new() };
     line(if found == 0 { intact } else { format!("{intact}; {found} missing or corrupt{repaired}") })?;
-    Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(Kind::Fault.exit_code()) })
+    match (left, result.unfinished) {
+        (0, None) => Ok(ExitCode::SUCCESS),
+        (0, Some(unfinished)) => Err(unfinished.into()),
+        (_, unfinished) => {
+            unfinished.iter().for_each(|error| note(error.message()));
+            Ok(ExitCode::from(Kind::Fault.exit_code()))
+        }
+    }
 }
 
 async fn repair(

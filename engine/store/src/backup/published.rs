@@ -8,6 +8,7 @@ use std::path::Path;
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 
+use super::manifest::MANIFEST;
 use crate::Result;
 use crate::store::Store;
 use crate::{backend, owned};
@@ -29,10 +30,10 @@ impl Store {
         let files = self.backend.names("")?;
         let is_taken = files.iter().any(|file| file == PUBLISHED);
         let is_foreign = |file: &str| match is_taken {
-            // Another store below this one, or another database that an earlier version has copied here.
+            // Access rules, another store below this one, or another database that an earlier version has copied here.
             true => {
                 let of = backend::parts(file).filter(|_| owned::is_listable(file));
-                file.ends_with("/format") || of.is_some_and(|(of, _)| of != incarnation)
+                file == MANIFEST || file.ends_with("/format") || of.is_some_and(|(of, _)| of != incarnation)
             }
             // An interrupted call may have left these.
             false => file != "format" && !owned::is_draft(Path::new(file)),
@@ -97,7 +98,9 @@ mod tests {
     #[test]
     fn a_location_with_other_data_is_not_published() {
         let other_root = backend::root(Incarnation(INCARNATION.0 + 1), 1);
-        for (is_taken, file) in [(false, "notes.txt"), (true, "inner/format"), (true, &other_root)] {
+        for (is_taken, file) in
+            [(false, "notes.txt"), (true, "inner/format"), (true, MANIFEST), (true, &other_root)]
+        {
             let (dir, store) = store();
             if is_taken {
                 store.take_for_publication(INCARNATION).unwrap();

@@ -60,6 +60,12 @@ impl Store {
         )))
     }
 
+    /// The URL of the standalone store that this one reads, if any.
+    #[must_use]
+    pub fn standalone_url(&self) -> Option<&str> {
+        self.backend.standalone_url()
+    }
+
     /// Returns the error with which the view of a standalone store rejects every write.
     fn refuse_standalone(&self) -> Result<()> {
         if self.backend.is_standalone() { self.backend.check_writable() } else { Ok(()) }

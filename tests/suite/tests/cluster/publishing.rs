@@ -151,7 +151,7 @@ fn only_an_admin_publishes_and_only_to_a_location_of_its_own() {
     ] {
         admin.fails(arguments, expected);
     }
-    admin.ok(&["cert", "client", "bob", "--dir", "pki", "--role", "writer"]);
+    admin.ok(&["cert", "client", "bob", "--dir", "pki", "--role", "writer", "--database", "*"]);
     let mut profile = folder.profile();
     (profile.cert, profile.key) =
         (folder.path().join("pki/client-bob.pem"), folder.path().join("pki/client-bob.key"));

@@ -5,5 +5,6 @@ mod divergence;
 mod members;
 mod rejections;
 mod relocation;
+mod restores;
 mod survivor;
 mod undelete;

@@ -86,7 +86,21 @@ async fn a_database_that_cannot_be_copied_stops_no_other() {
     let mut expected = [Ok((1, true)); 6];
     expected[2] = Err(Code::SegmentUnavailable);
     assert_eq!(firms.back_up().await, expected);
-    assert_eq!(firms.problems().await, [""; 0]);
+    let verified = crate::backup::verify::check(&firms.to, &Reporter::new(|_| ())).await.unwrap();
+    assert_eq!(verified.problems, [""; 0]);
+    assert_eq!(verified.unfinished.unwrap().message(), "the backup is unfinished: 'firm-3' is missing");
+}
+
+#[tokio::test]
+async fn an_unreadable_segment_stays_until_the_source_can_replace_it() {
+    let firms = Firms::new();
+    firms.back_up().await;
+    let [original, copy] =
+        firms.directories.each_ref().map(|directory| directory.path().join(firms.leaf(3, 1)));
+    fs::remove_file(original).unwrap();
+    fs::write(&copy, "misread").unwrap();
+    assert_eq!(firms.back_up().await[2], Err(Code::SegmentUnavailable));
+    assert_eq!(fs::read_to_string(copy).unwrap(), "misread");
 }
 
 #[tokio::test]

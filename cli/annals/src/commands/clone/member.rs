@@ -2,6 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 use std::process::ExitCode;
+use std::time::SystemTime;
 
 use annals_client::{Code, Error};
 use annals_store::Location;
@@ -28,8 +29,11 @@ pub async fn clone(dir: &Path, to: Location, arguments: CloneArguments) -> Outco
         let member = StoppedMember::read(&dir)?;
         let stores = MemberStores::open(&dir, &member, shared.as_ref())?;
         note_stores(&stores, &member);
-        save_rules(&member, save_access.as_deref())?;
-        let results = member::copy_all(&member.databases, &stores, &destination, &reporter())?;
+        if let Some(file) = save_access {
+            access::save(member.rules.clone(), &file)?;
+            note(format_args!("saved the access rules to {}", file.display()));
+        }
+        let results = member::copy_all(&member, last_write_ms(&dir), &stores, &destination, &reporter())?;
         Ok((member, results))
     })
     .await?;
@@ -107,21 +111,15 @@ fn note_stores(stores: &MemberStores, member: &StoppedMember) {
     }
 }
 
-fn save_rules(member: &StoppedMember, file: Option<&Path>) -> Result<(), Error> {
-    let rules = &member.rules;
-    match file {
-        Some(file) => {
-            access::save(rules.clone(), file)?;
-            note(format_args!("saved the access rules to {}", file.display()));
-        }
-        None if rules.keys.is_empty() && rules.grants.is_empty() && rules.revoked_certificates.is_empty() => {
-        }
-        None => note("the access rules are not copied; --save-access FILE saves them"),
-    }
-    Ok(())
+/// When the member in `dir` last wrote to its log, in milliseconds since 1970, or 0 if that is unknown.
+fn last_write_ms(dir: &Path) -> i64 {
+    let files = std::fs::read_dir(dir.join("raft")).into_iter().flatten().flatten();
+    let last = files.filter_map(|file| file.metadata().ok()?.modified().ok()).max();
+    last.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok())
+        .map_or(0, |time| time.as_millis() as i64)
 }
 
-/// Rejects outputs in the data directory `dir`, and an access file in a backup, whose readers would see it.
+/// Rejects outputs in the data directory `dir`, and an access file in a backup, which may be a published copy.
 fn check_outputs(dir: &Path, to: &Location, access_file: Option<&Path>) -> Result<(), Error> {
     let (to, file) = (annals_store::directory(&to.url()).map(|to| resolved(&to)), access_file.map(resolved));
     if let Some(path) = to.iter().chain(&file).find(|path| path.starts_with(dir)) {

@@ -6,12 +6,13 @@
 
 use annals_db::Incarnation;
 use annals_db::layout::Position;
-use annals_db::segment::{Build, Hash};
+use annals_db::segment::{Base, Build, Hash};
 use annals_edn::{Code, Error};
 use uuid::Uuid;
 
 use super::{Appended, Log};
 use crate::Result;
+use crate::restored::restored_incarnation;
 use crate::standalone::catalog::Event;
 use crate::standalone::format::{Entry, Index};
 use crate::standalone::index::{IndexJob, describe};
@@ -36,7 +37,8 @@ impl Log {
         if self.head().is_some() {
             return Ok(false);
         }
-        let (incarnation, position) = (Incarnation(Uuid::now_v7().as_u128()), self.position() + 1);
+        let t = Base::open(root, source.port())?.t();
+        let (incarnation, position) = (restored_incarnation(t), self.position() + 1);
         self.files.record(incarnation, Event::Restoring(position))?;
         let index = self.copy_index(source, root, incarnation, count)?;
         let outcome = self.write(&Entry::Restore(index, Some(self.files.name().to_owned())))?;

@@ -1,6 +1,7 @@
 //! The operations of a life, and how often each is chosen.
 
 mod changes;
+mod recovery;
 mod replicas;
 mod storage;
 mod writes;
@@ -46,6 +47,7 @@ const OPERATIONS: &[(u32, Operation)] = &[
     (3, storage::fork),
     (2, storage::back_up),
     (5, storage::restore),
+    (3, recovery::recover_cluster),
     (3, storage::export_and_import),
     (4, storage::move_history),
 ];

@@ -1,4 +1,4 @@
-//! Where a life takes place: on a server with the keys of two tenants, or in a standalone store.
+//! Where a life takes place: on a server with the keys of two tenants and some other credentials, or in a standalone store.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -43,6 +43,7 @@ pub struct Server {
     process: Option<Process>,
     folder: Folder,
     keys: [String; 2],
+    revoked_key: String,
 }
 
 /// A tenant's connections to the server.
@@ -75,7 +76,33 @@ impl Server {
             call("a key", admin.update_access(vec![Change::CreateKey(v1::AccessKey { claims, ..key })]));
             secret
         });
-        Server { process, folder, keys }
+        for name in ["restricted", "revoked"] {
+            folder.ok(&format!("cert client {name} --dir pki --role reader --database *"));
+        }
+        let policy = r#"--read-policy '(rules/owns? ?e "acme")'"#;
+        folder.ok(&format!(
+            "access grant create restricted --principal cert:restricted --role reader --database * {policy}"
+        ));
+        folder.ok("access cert revoke pki/client-revoked.pem");
+        let revoked_key = folder.ok("access key create revoked --role reader --database *").trim().to_owned();
+        folder.ok("access key revoke revoked");
+        Server { process, folder, keys, revoked_key }
+    }
+
+    /// The command line of each credential other than the admin's, with its name.
+    pub fn credentials(&self) -> [(&'static str, Cli); 5] {
+        let certificate = |name: &str| {
+            let [cert, key] =
+                ["pem", "key"].map(|kind| self.folder.file(&format!("pki/client-{name}.{kind}")));
+            self.folder.with_env(&[("ANNALS_CERT", &cert), ("ANNALS_KEY", &key)])
+        };
+        [
+            (TENANTS[0], self.folder.with_key(&self.keys[0])),
+            (TENANTS[1], self.folder.with_key(&self.keys[1])),
+            ("restricted certificate", certificate("restricted")),
+            ("revoked certificate", certificate("revoked")),
+            ("revoked key", self.folder.with_key(&self.revoked_key)),
+        ]
     }
 
     /// Connects as a tenant, once the server applies `policy` to it.
@@ -140,6 +167,11 @@ impl<'a> Site<'a> {
     /// Runs a command on the server or the store.
     pub fn run(&self, arguments: &[&str]) {
         self.cli().ok(arguments);
+    }
+
+    /// A command line without a target, in the directory of this life.
+    pub fn shell(&self) -> Cli {
+        self.files.shell()
     }
 
     /// The command line of the admin.

@@ -70,7 +70,7 @@ fn a_killed_member_restores_every_database_and_the_access_rules() {
     folder.ok("db delete recreated");
     folder.create("recreated", SCHEMA);
     folder.ok("db create empty");
-    folder.ok("access key create app --role reader");
+    folder.ok("access key create app --role reader --database *");
     let expected = [("forked", 20_001), ("loaded", 20_002), ("recreated", 3), ("young", 4)];
     expected.iter().for_each(|(name, count)| add(&folder, name, 0..count % 10));
     let rules = folder.ok("access export");
@@ -242,6 +242,8 @@ fn mistaken_sources_and_destinations_are_reported() {
         ("clone node-1 copy --save-access nightly/rules.json", "cannot be saved in the backup"),
         ("clone node-1 copy --save-access notes.txt", "already exists"),
         ("clone node-1 copy --shared-store nowhere", "no store found"),
+        ("clone nightly node-1", "data directory of a member"),
+        ("follow nightly node-1/raft", "data directory of a member"),
         ("clone node-1 store", "store of a cluster"),
         ("clone nightly copy --save-access rules.json", "need a data directory"),
         ("restore node-1 indexed", "annals clone DATA_DIR"),

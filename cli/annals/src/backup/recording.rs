@@ -1,0 +1,264 @@
+//! Keeps the manifest of a backup current, and keeps other clusters out of its location.
+//!
+//! The location is read before the source. Whatever a live source then does not have is deleted, and not newer. A source
+//! that is older than the manifest changes neither the rules nor the state of a database.
+
+use std::collections::{HashMap, HashSet};
+
+use annals_client::{Code, Error};
+use annals_db::{Incarnation, T};
+use annals_store::{Listed, Location, Store};
+
+use super::inventory::{Freshness, Inventory, InventoryDatabase, stored_origins};
+use super::manifest::{DatabaseRecord, DatabaseState, Manifest, parse_incarnation};
+use super::source::Source;
+use super::{blocking, location};
+use crate::point::now_ms;
+
+/// What a copy is about to add to a backup.
+#[derive(Clone)]
+pub(super) struct CopyPlan {
+    /// Whether it is a copy of all databases.
+    pub is_of_all: bool,
+    /// The t that each database must reach.
+    pub goals: HashMap<Incarnation, T>,
+}
+
+/// An existing backup, as it was before its source was read. All calls block.
+pub(super) struct Recorder {
+    location: Location,
+    store: Store,
+    manifest: Manifest,
+    stored: Vec<Listed>,
+}
+
+impl CopyPlan {
+    /// A copy of all databases, of which `goals` are due.
+    pub fn all(goals: impl IntoIterator<Item = (Incarnation, T)>) -> CopyPlan {
+        CopyPlan { is_of_all: true, goals: goals.into_iter().collect() }
+    }
+
+    /// A copy of one database up to `t`.
+    pub fn one(incarnation: Incarnation, t: T) -> CopyPlan {
+        CopyPlan { is_of_all: false, goals: HashMap::from([(incarnation, t)]) }
+    }
+}
+
+impl Source {
+    /// Records the state of this source and `plan` in the existing backup in `to`. Fails if that belongs to another cluster.
+    pub(super) async fn record(&self, to: &Location, plan: CopyPlan) -> Result<(), Error> {
+        let (source, to) = (self.clone(), to.clone());
+        let recorder = blocking(move || Recorder::open(&to)).await?;
+        let inventory = match self.clone() {
+            Source::Cluster(cluster) => Inventory::of_cluster(&cluster).await?,
+            Source::Store(store) => blocking(move || Inventory::of_store(&store)).await?,
+        };
+        blocking(move || {
+            recorder.record(inventory, &plan, |inventory| match &source {
+                Source::Cluster(_) => inventory.origins(source.segments()?),
+                Source::Store(store) => stored_origins(store),
+            })
+        })
+        .await
+    }
+}
+
+impl Recorder {
+    pub fn open(location: &Location) -> Result<Recorder, Error> {
+        let store = location::open_created(location)?;
+        let (manifest, stored) = (Manifest::read(&store)?, store.databases()?);
+        Ok(Recorder { location: location.clone(), store, manifest, stored })
+    }
+
+    /// Updates the manifest. `origins` is called only if nothing else relates the source to the backup.
+    pub fn record(
+        self,
+        mut inventory: Inventory,
+        plan: &CopyPlan,
+        origins: impl FnOnce(&Inventory) -> Result<Vec<i64>, Error>,
+    ) -> Result<(), Error> {
+        if !self.knows(&inventory) {
+            self.expect_restored(&origins(&inventory)?)?;
+        }
+        let mut manifest = self.manifest.clone();
+        manifest.identify(&mut inventory);
+        let is_newer = self.is_newer(&manifest, &inventory)?;
+        manifest.add_databases(&inventory, plan, &self.stored, is_newer);
+        if is_newer {
+            manifest.mark_absent(&inventory, plan, &self.stored);
+        }
+        manifest.update_rules(&inventory, plan, is_newer);
+        let as_of_ms = match inventory.freshness {
+            Freshness::Live => Some(now_ms()),
+            Freshness::AsOf(time) => Some(time),
+            Freshness::Partial => None,
+        };
+        let is_first = manifest.as_of_ms.is_none();
+        if plan.is_of_all && is_newer && (is_first || manifest != self.manifest) {
+            manifest.as_of_ms = as_of_ms;
+        }
+        if manifest == self.manifest { Ok(()) } else { manifest.write(&self.store) }
+    }
+
+    /// Whether the backup is empty, records the cluster of the source, or has one of its databases.
+    fn knows(&self, inventory: &Inventory) -> bool {
+        let recorded = self.manifest.databases.values().map(|record| &record.cluster);
+        let mut clusters = recorded.chain([&self.manifest.cluster]).flatten();
+        let stored: HashSet<Incarnation> = self.stored.iter().map(|listed| listed.incarnation).collect();
+        let is_shared =
+            |id: Incarnation| stored.contains(&id) || self.manifest.databases.contains_key(&id.to_hex());
+        stored.is_empty()
+            || clusters.any(|cluster| Some(cluster) == inventory.cluster.as_ref())
+            || inventory.databases.iter().any(|database| is_shared(database.incarnation))
+    }
+
+    /// Fails unless a database with one of these `origins` was restored from one in the backup.
+    fn expect_restored(&self, origins: &[i64]) -> Result<(), Error> {
+        let origins: HashSet<&i64> = origins.iter().collect();
+        if !origins.is_empty() && stored_origins(&self.store)?.iter().any(|origin| origins.contains(origin)) {
+            return Ok(());
+        }
+        let message = format!("{} has the backup of another cluster or store", self.location);
+        Err(Error::new(Code::Config, message).hint(
+            "use a new location for each cluster; only one that was restored from a backup can continue it",
+        ))
+    }
+
+    /// Whether the source knows at least as much as `manifest`. Fails if a running cluster has lost changes of its rules.
+    fn is_newer(&self, manifest: &Manifest, inventory: &Inventory) -> Result<bool, Error> {
+        let recorded = inventory.cluster.as_ref().and_then(|cluster| manifest.rules.get(cluster));
+        let has_older_rules =
+            recorded.zip(inventory.rules.as_ref()).is_some_and(|(ours, its)| its.revision < ours.revision);
+        let is_behind = |database: &InventoryDatabase| {
+            manifest
+                .databases
+                .get(&database.incarnation.to_hex())
+                .is_some_and(|ours| database.record.t < ours.t)
+        };
+        match inventory.freshness {
+            Freshness::Live if has_older_rules => {
+                let message =
+                    format!("the backup in {} has newer access rules than the cluster", self.location);
+                Err(Error::new(Code::Diverged, message).hint(
+                    "the cluster was rolled back: back it up to a new location, and keep this one for what was lost",
+                ))
+            }
+            // The copy of that database reports the rollback.
+            Freshness::Live => Ok(!inventory.databases.iter().any(is_behind)),
+            Freshness::AsOf(time) => {
+                Ok(!has_older_rules && manifest.as_of_ms.is_none_or(|ours| ours <= time))
+            }
+            Freshness::Partial => Ok(false),
+        }
+    }
+}
+
+impl Manifest {
+    /// Gives the source and its records the same identity. A database that both have shows that they are one cluster,
+    /// although its servers may have reported no identity, or a standalone store may have moved.
+    fn identify(&mut self, inventory: &mut Inventory) {
+        let reported = inventory.cluster.clone();
+        let own = || inventory.databases.iter().filter(|database| database.record.cluster == reported);
+        let recorded =
+            own().find_map(|database| self.databases.get(&database.incarnation.to_hex())?.cluster.clone());
+        match (&reported, recorded) {
+            (Some(new), Some(old)) if *new != old => self.rename_cluster(&old, new),
+            // Only a cluster has rules without an identity. Nothing shows that the databases of a store belong together.
+            (None, recorded) if inventory.rules.is_some() => {
+                let first = own().map(|database| database.incarnation).min().unwrap_or(Incarnation(0));
+                inventory.cluster = Some(recorded.unwrap_or_else(|| first.to_hex()));
+                for database in &mut inventory.databases {
+                    database.record.cluster.clone_from(&inventory.cluster);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn rename_cluster(&mut self, old: &str, new: &str) {
+        let recorded = self.databases.values_mut().map(|record| &mut record.cluster);
+        for cluster in recorded.chain([&mut self.cluster]).flatten().filter(|cluster| *cluster == old) {
+            new.clone_into(cluster);
+        }
+        if let Some(rules) = self.rules.remove(old) {
+            self.rules.insert(new.to_owned(), rules);
+        }
+    }
+
+    /// Records the databases of the source that the backup has or is about to get.
+    fn add_databases(&mut self, inventory: &Inventory, plan: &CopyPlan, stored: &[Listed], is_newer: bool) {
+        let stored: HashSet<Incarnation> = stored.iter().map(|listed| listed.incarnation).collect();
+        let is_live = inventory.freshness == Freshness::Live;
+        for InventoryDatabase { incarnation, record: theirs, .. } in &inventory.databases {
+            let goal = plan.goals.get(incarnation);
+            let is_copied = plan.is_of_all || goal.is_some();
+            if !is_copied && !stored.contains(incarnation) {
+                continue;
+            }
+            let ours = self
+                .databases
+                .entry(incarnation.to_hex())
+                .or_insert(DatabaseRecord { t: 0, ..theirs.clone() });
+            ours.cluster = theirs.cluster.clone().or(ours.cluster.take());
+            // A deletion is final, unless the cluster itself has the database.
+            let is_final = ours.state == DatabaseState::Deleted && !is_live;
+            if theirs.state == DatabaseState::Deleted || (is_copied && is_newer && !is_final) {
+                ours.state = theirs.state;
+            }
+            ours.t = ours.t.max(goal.map_or(0, |t| t.0));
+            // The copy of an unfinished backup is unfinished too.
+            if is_copied && !is_live {
+                ours.t = ours.t.max(theirs.t);
+            }
+        }
+    }
+
+    /// Records what has become of the databases that the source does not have, and forgets those that have no files.
+    fn mark_absent(&mut self, inventory: &Inventory, plan: &CopyPlan, stored: &[Listed]) {
+        let present: HashSet<String> = inventory.databases.iter().map(|it| it.incarnation.to_hex()).collect();
+        for Listed { incarnation, name, .. } in stored {
+            let name = name.clone().unwrap_or_else(|| incarnation.to_hex());
+            let unknown = DatabaseRecord { name, cluster: None, state: DatabaseState::Current, t: 0 };
+            self.databases.entry(incarnation.to_hex()).or_insert(unknown);
+        }
+        for (id, record) in &mut self.databases {
+            let created = parse_incarnation(id).and_then(Incarnation::created);
+            let is_later = matches!(inventory.freshness, Freshness::AsOf(time) if created > Some(time));
+            if present.contains(id) || is_later {
+                continue;
+            }
+            if record.cluster.is_some() && record.cluster == inventory.cluster {
+                record.state = DatabaseState::Deleted;
+            } else if plan.is_of_all && record.state == DatabaseState::Current {
+                record.state = DatabaseState::Former;
+            }
+        }
+        let stored: HashSet<String> = stored.iter().map(|listed| listed.incarnation.to_hex()).collect();
+        self.databases.retain(|id, record| {
+            record.state == DatabaseState::Current || stored.contains(id) || present.contains(id)
+        });
+    }
+
+    /// Takes the rules of the source with a copy of all databases. A copy of one only refreshes those that are there.
+    fn update_rules(&mut self, inventory: &Inventory, plan: &CopyPlan, is_newer: bool) {
+        let has_owner = self.as_of_ms.is_some() || self.rules().is_some();
+        if inventory.cluster.is_some() && (!has_owner || (plan.is_of_all && is_newer)) {
+            self.cluster.clone_from(&inventory.cluster);
+        }
+        let (Some(cluster), Some(theirs)) = (&inventory.cluster, &inventory.rules) else {
+            self.rules_are_current = false;
+            return;
+        };
+        let takes_rules = match self.rules.get(cluster) {
+            Some(ours) => {
+                is_newer || (theirs.revision > ours.revision && inventory.freshness != Freshness::Live)
+            }
+            None => plan.is_of_all,
+        };
+        if takes_rules {
+            self.rules.insert(cluster.clone(), theirs.clone());
+        }
+        let is_current = self.cluster == inventory.cluster && inventory.rules_are_current;
+        self.rules_are_current = is_current && (takes_rules || self.rules_are_current);
+    }
+}

@@ -1,0 +1,135 @@
+//! Decides what a restore of all databases does about the access rules.
+//!
+//! It gives them only to a cluster that has none, because adding them to others could bring back a key or a grant that
+//! has been removed since. It restores no data into a cluster that is missing one of their restrictions.
+
+use std::collections::HashSet;
+
+use annals_client::Error;
+use annals_edn::Subcode;
+use annals_edn::internal::counted;
+use annals_wire::v1;
+use serde_json::{Value, json};
+
+use super::inventory::{cluster_identity, recorded};
+use super::manifest::{Manifest, RecordedRules};
+use crate::commands::access;
+
+/// What to do before any database is restored.
+#[derive(Debug, PartialEq)]
+pub enum RulesAction {
+    /// Import the rules.
+    Apply,
+    /// Change nothing. The cluster is missing this many entries, which would only give more access.
+    Keep { missing: usize },
+}
+
+/// The rules of a backup. With `accepts_outdated`, even if some of its data is newer.
+pub fn of_backup(manifest: &Manifest, accepts_outdated: bool) -> Result<&RecordedRules, Error> {
+    let file = "specify the rules with --access FILE, from 'annals access export'";
+    let (message, hint) = match manifest.rules() {
+        Some(rules) if manifest.rules_are_current || accepts_outdated => return Ok(rules),
+        Some(_) => (
+            "the access rules of the backup may be outdated, because data was copied to it without them",
+            format!("{file}, or accept those of the backup with --access backup"),
+        ),
+        None => (
+            "the backup has no access rules, so revoked and restricted credentials could read all of it",
+            format!("{file}; use --access none if there were none, or the cluster has them already"),
+        ),
+    };
+    Err(Error::of_subcode(Subcode::BackupIncomplete, message).hint(hint))
+}
+
+/// Whether the cluster that has `current` is the source of the backup, so that its own rules are the more recent.
+pub fn is_source(manifest: &Manifest, current: &v1::AccessRules) -> bool {
+    let identity = cluster_identity(current);
+    identity.is_some()
+        && identity == manifest.cluster
+        && manifest.rules().is_some_and(|rules| rules.revision <= current.revision)
+}
+
+/// Compares the export `wanted` with the `current` rules of a cluster.
+pub fn decide(wanted: &Value, current: v1::AccessRules, has_databases: bool) -> Result<RulesAction, Error> {
+    if access::is_empty(&current) {
+        return Ok(RulesAction::Apply);
+    }
+    let current = recorded(current).export;
+    let missing = difference(wanted, &current);
+    // An import is atomic unless it needs several requests, and it precedes the first database.
+    let is_interrupted = !has_databases
+        && current.to_string().len() >= access::BATCH_BYTES
+        && difference(&current, wanted).is_empty();
+    if is_interrupted {
+        return Ok(RulesAction::Apply);
+    }
+    let restrictions = missing.iter().filter(|(list, entry)| !only_permits(list, entry)).count();
+    if restrictions == 0 {
+        return Ok(RulesAction::Keep { missing: missing.len() });
+    }
+    let message = format!(
+        "the cluster has other access rules, without {} from those of the backup",
+        counted(restrictions, "restriction")
+    );
+    Err(Error::of_subcode(Subcode::AccessWidened, message).hint(
+        "restore into a cluster without rules, or add them with 'annals access import'; \
+         to restore under the cluster's own rules, use --access none",
+    ))
+}
+
+/// Whether an entry can only add rights. A certificate has rights of its own, which a grant may replace.
+fn only_permits(list: &str, entry: &Value) -> bool {
+    let is_for_bearer = entry["principal"].as_str().is_some_and(|principal| !principal.starts_with("cert:"));
+    list == "keys" || (list == "grants" && is_for_bearer)
+}
+
+/// The entries of the export `first` that `second` does not have, each with the name of its list.
+fn difference<'a>(first: &'a Value, second: &Value) -> Vec<(&'a str, &'a Value)> {
+    let known: HashSet<(&str, Value)> = entries(second).map(|(list, entry)| (list, essence(entry))).collect();
+    entries(first).filter(|(list, entry)| !known.contains(&(*list, essence(entry)))).collect()
+}
+
+/// An entry without the parts that differ between clusters with the same restriction.
+fn essence(entry: &Value) -> Value {
+    let mut entry = entry.clone();
+    if let Some(fields) = entry.as_object_mut() {
+        fields.retain(|name, _| !["note", "revoked_ms", "deleted_databases"].contains(&name.as_str()));
+        // An import spells out the grants of earlier releases that cover all databases.
+        if fields.get("databases") == Some(&json!([])) {
+            fields.insert("databases".to_owned(), json!(["*"]));
+        }
+    }
+    entry
+}
+
+fn entries(export: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let lists = export.as_object().into_iter().flatten();
+    lists.flat_map(|(list, entries)| {
+        entries.as_array().into_iter().flatten().map(|entry| (list.as_str(), entry))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn revocations(count: usize) -> v1::AccessRules {
+        let revoked = |serial| v1::RevokedCertificate {
+            serial: format!("{serial:x}"),
+            note: "x".repeat(100),
+            revoked_ms: 1,
+        };
+        v1::AccessRules { revoked_certificates: (1..=count).map(revoked).collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn only_an_interrupted_import_is_continued() {
+        let wanted = recorded(revocations(4_000)).export;
+        let decided = |count, has_databases| decide(&wanted, revocations(count), has_databases).ok();
+        assert_eq!(decided(0, true), Some(RulesAction::Apply));
+        assert_eq!(decided(3_000, false), Some(RulesAction::Apply));
+        assert_eq!(decided(3_000, true), None, "the import had ended before the first database");
+        assert_eq!(decided(1, false), None, "no request is that small");
+        assert_eq!(decided(4_001, false), Some(RulesAction::Keep { missing: 0 }));
+    }
+}
