@@ -211,7 +211,10 @@ impl LeaderMark {
 impl Store {
     /// Fails while any cluster has a conflict in this store. Some of its roots then have no root file, so their
     /// segments appear to be garbage to the unrelated clusters too.
-    pub(crate) fn check_no_conflict(&self) -> Result<()> {
+    ///
+    /// # Errors
+    /// `DIVERGED`, which names the file; backend errors.
+    pub fn check_no_conflict(&self) -> Result<()> {
         if self.is_own() {
             return Ok(());
         }

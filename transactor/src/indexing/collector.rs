@@ -70,6 +70,10 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
     let not_yet =
         |why: String| Error::new(Code::NotReady, why).hint("garbage collection will run automatically");
     if !dry_run && let Some(left) = state.warm_up_left() {
+        // Waiting would not end a conflict.
+        if let Some(store) = group.store().shared().cloned() {
+            blocking(group, move || store.check_no_conflict()).await?;
+        }
         let left = left.as_secs() + 1;
         return Err(not_yet(format!(
             "this member started too recently to collect garbage; {left} s remaining"

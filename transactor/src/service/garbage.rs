@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use annals_edn::{Code, Error};
 use annals_store::Collected;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
@@ -19,8 +20,26 @@ pub(super) const TIMEOUT_MS: u32 = 600_000;
 
 /// Collects garbage on this member.
 pub(super) async fn here<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> v1::CollectedGarbage {
-    let id = group.parts().raft.number().to_string();
+    report(group, collector::collect(group, dry_run).await)
+}
+
+/// Collects garbage in a shared store.
+///
+/// # Errors
+/// `DIVERGED` during a store conflict, which lasts until an operator acts.
+pub(super) async fn in_shared_store<E: Engine>(
+    group: &GroupMember<E>,
+    dry_run: bool,
+) -> Result<v1::CollectedGarbage, Error> {
     match collector::collect(group, dry_run).await {
+        Err(error) if error.code() == Code::Diverged => Err(error),
+        collected => Ok(report(group, collected)),
+    }
+}
+
+fn report<E: Engine>(group: &GroupMember<E>, collected: Result<Collected, Error>) -> v1::CollectedGarbage {
+    let id = group.parts().raft.number().to_string();
+    match collected {
         Ok(Collected { kept, kept_bytes, removed, removed_bytes }) => v1::CollectedGarbage {
             id,
             kept_segments: kept,

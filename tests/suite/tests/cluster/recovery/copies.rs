@@ -84,7 +84,7 @@ fn exercise(copy: &Folder, dev: &Process, kept: &[PathBuf]) {
     copy.ok("db delete shop");
     // They take longer than the retention period, and than the wait for an earlier leader.
     await_postponed_rounds(dev, 4);
-    assert!(copy.ok("gc").contains(CONFLICT));
+    copy.fails("gc", CONFLICT);
     assert_eq!(
         Vec::from_iter(kept.iter().map(PathBuf::as_path).filter(|file| !file.exists())),
         [] as [&Path; 0]
