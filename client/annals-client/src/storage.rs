@@ -249,10 +249,11 @@ pub async fn restore_at_once(
     root_hash: Bytes,
     timeout: Duration,
 ) -> Result<v1::DatabaseInfo> {
-    restore_from_backup(client, name, "", root_hash, timeout).await
+    send_restore(client, restore_request(name, root_hash, timeout), timeout).await
 }
 
-/// Like [`restore_at_once`], for a root of the database that a backup calls `source_name`.
+/// Like [`restore_at_once`], for a root of the database that a backup calls `source_name`. The new database
+/// gets `incarnation`, which must be unused.
 ///
 /// # Errors
 /// As [`restore_at_once`]; `ACCESS_WIDENED`.
@@ -261,10 +262,20 @@ pub async fn restore_from_backup(
     name: &str,
     source_name: &str,
     root_hash: Bytes,
+    incarnation: Bytes,
     timeout: Duration,
 ) -> Result<v1::DatabaseInfo> {
     let source_name = source_name.to_owned();
-    let request = v1::RestoreDatabaseRequest { source_name, ..restore_request(name, root_hash, timeout) };
+    let request =
+        v1::RestoreDatabaseRequest { source_name, incarnation, ..restore_request(name, root_hash, timeout) };
+    send_restore(client, request, timeout).await
+}
+
+async fn send_restore(
+    client: &Client,
+    request: v1::RestoreDatabaseRequest,
+    timeout: Duration,
+) -> Result<v1::DatabaseInfo> {
     let call = retry(&client.shared.transactors, timeout, &request, |channel, request| async move {
         without_waiting(AdminServiceClient::new(channel).restore_database(request).await)
     });

@@ -301,7 +301,7 @@ impl<E: Engine> AdminService for Service<E> {
         let local = || async {
             let places = match call.claim {
                 true => ownership::claim(&self.group).await.map(|()| Vec::new())?,
-                false => vec![garbage::here(&self.group, call.dry_run).await],
+                false => vec![garbage::in_shared_store(&self.group, call.dry_run).await?],
             };
             Ok(v1::CollectGarbageResponse { places })
         };

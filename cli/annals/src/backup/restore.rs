@@ -8,8 +8,9 @@ use annals_db::build::replay::Replay;
 use annals_db::internal::build_replayed;
 use annals_db::segment::{Build, Hash};
 use annals_db::{Db, Lineage, T};
-use annals_store::internal::{reachable, stored_anywhere};
+use annals_store::internal::{reachable, restored_incarnation, stored_anywhere};
 use annals_store::{Kept, Store};
+use annals_wire::db::incarnation_to_wire;
 use tempfile::TempDir;
 
 use super::copy::no_transactions;
@@ -52,12 +53,15 @@ pub async fn run(
     reporter: &Reporter,
 ) -> Result<Restored, Error> {
     let source = database.name.clone();
-    let Staged { scratch, root, directory: _directory, .. } = stage(store, database, t).await?;
+    let Staged { scratch, root, directory: _directory, t } = stage(store, database, t).await?;
     let transfer = reporter.start_transfer();
     let (port, count) = (scratch.port(), transfer.counter());
     let all = blocking(move || reachable(&*port, root)).await?;
     let read = Arc::new(move |hashes: &[Hash]| stored_anywhere(&scratch, hashes));
-    let restore = || restore_from_backup(client, name, &source, root.0.to_vec().into(), INDEX_TIMEOUT);
+    let incarnation = incarnation_to_wire(restored_incarnation(t));
+    let restore = || {
+        restore_from_backup(client, name, &source, root.0.to_vec().into(), incarnation.clone(), INDEX_TIMEOUT)
+    };
     let info = upload_and_publish(client, &Segments { all: &all, read, on_sent: &count }, restore).await?;
     let bytes = transfer.finish();
     Ok(Restored { t: info.t, bytes })

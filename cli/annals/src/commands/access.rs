@@ -21,7 +21,7 @@ use crate::commands::Outcome;
 use crate::output::note;
 
 #[cfg(feature = "dev")]
-pub use transfer::{BATCH_BYTES, import, import_text, is_empty, save, to_json};
+pub use transfer::{BATCH_BYTES, import_text, is_empty, save, to_json};
 
 pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
     match command {

@@ -165,12 +165,6 @@ pub fn to_json(rules: v1::AccessRules) -> String {
     serde_json::to_string_pretty(&rules).expect("the rules are plain data")
 }
 
-/// Adds the rules of the export in `file`.
-#[cfg(feature = "dev")]
-pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
-    import_lifting(client, file, Vec::new()).await
-}
-
 /// Adds the rules of the export in `file`, which may lift the policies of the grants in `lift`.
 pub async fn import_lifting(client: &Client, file: &Path, lift: Vec<String>) -> Result<(), Failure> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
