@@ -258,7 +258,9 @@ impl Manifest {
         if takes_rules {
             self.rules.insert(cluster.clone(), theirs.clone());
         }
-        let is_current = self.cluster == inventory.cluster && inventory.rules_are_current;
+        // A cluster that was rolled back may since have changed its rules in another way.
+        let has_diverged = inventory.freshness == Freshness::Live && self.rules.get(cluster) != Some(theirs);
+        let is_current = self.cluster == inventory.cluster && inventory.rules_are_current && !has_diverged;
         self.rules_are_current = is_current && (takes_rules || self.rules_are_current);
     }
 }

@@ -113,9 +113,9 @@ impl Source {
     /// Copies every database to `to` once, and returns those that had new data.
     pub async fn copy_all(&self, to: &Location, reporter: &Reporter) -> Result<Vec<Copied>, Error> {
         self.expect_access().await?;
-        location::create_if_missing(to, reporter)?;
         let (mut seen, mut new) = (Seen::default(), Vec::new());
         let databases = self.changed_databases(&mut seen).await?;
+        location::create_if_missing(to, reporter)?;
         self.record(to, CopyPlan::all(goals(&databases))).await?;
         self.repair_ends(to, reporter).await?;
         self.copy_changed(databases, to, Mode::Checkpoint, reporter, &mut new).await?.update(&mut seen)?;
