@@ -271,7 +271,7 @@ def test_recovery_from_a_lost_quorum_keeps_writes_and_rules(release: Release, sh
     with pytest.raises(subprocess.TimeoutExpired):
         transact(shop.pod, "shop", '[{:db/doc "without a quorum"}]', seconds=10)
 
-    assert "saved the access rules" in release.run_recovery(clone)
+    assert "shop up to t" in release.run_recovery(clone)
     release.run_recovery(restore)
     release.settle()
     release.cluster.expect_voters(3)
@@ -284,7 +284,7 @@ def test_recovery_from_a_lost_quorum_keeps_writes_and_rules(release: Release, sh
     assert not any(key_hash in log for log in release.kubelet.logs.values())
     recovery = release.cluster.claim(release.kubelet.claims["annals-recovery"])
     files = [file for file in recovery.rglob("*") if file.is_file() and key_hash.encode() in file.read_bytes()]
-    assert files == [recovery / "access.json"]
+    assert files == [recovery / "survivor/annals-manifest"]
     release.run_recovery(clean_up)
     assert not release.server.listed("persistentvolumeclaims").has("PersistentVolumeClaim", "annals-recovery")
 

@@ -3,7 +3,7 @@
 {{- $member := $.Values.job.member }}
 {{- $claims := dict "backups" (include "annals.backupClaim" $) "member" (and $member (printf "data-%s" $member)) }}
 {{- if $.Values.job.recovery }}
-{{- /* Without the backup volume, which may be in another zone than the member's, and must not get the access rules. */}}
+{{- /* Without the backup volume, which may be in another zone than the member's. */}}
 {{- $_ := set $claims "backups" "" }}
 {{- $_ := set $claims "recovery" (printf "%s-recovery" (include "annals.fullname" $)) }}
 {{- end }}
