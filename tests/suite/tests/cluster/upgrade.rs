@@ -1,5 +1,5 @@
 //! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last releases of
-//! cluster versions 3, 2 and 1. tests/upgrade/run builds those releases and runs these tests.
+//! cluster versions 4, 3, 2 and 1. tests/upgrade/run builds those releases and runs these tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -202,10 +202,10 @@ impl Cluster {
     }
 
     async fn reject(&mut self, old: &Path, new: &Path) {
-        self.launch(4, old).errors.until("the cluster has version 5").expect("it is rejected");
+        self.launch(4, old).errors.until("the cluster has version 6").expect("it is rejected");
         self.restart(4, new).await;
 
-        self.launch(2, old).errors.until("has data format 6").expect("it is rejected");
+        self.launch(2, old).errors.until("has data format 7").expect("it is rejected");
         self.processes[2] = None;
         fs::remove_dir_all(self.folder.path().join("node-3")).expect("its data directory");
         self.launch(2, old);
@@ -220,6 +220,12 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_previous_release_is_upgraded_and_rolled_back_one_server_at_a_time() {
     let Some(old) = release_binary("ANNALS_PREVIOUS") else { return };
+    upgrade_one_server_at_a_time(&old).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_version_4_is_upgraded_and_rolled_back_one_server_at_a_time() {
+    let Some(old) = release_binary("ANNALS_VERSION_4") else { return };
     upgrade_one_server_at_a_time(&old).await;
 }
 
