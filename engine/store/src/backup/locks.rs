@@ -175,8 +175,8 @@ impl Store {
             let Some(renewed) = self.backend.text(&mark)? else { continue };
             // A dead holder's clock may have been ahead.
             let silent_ms = now_ms().abs_diff(renewed.parse().unwrap_or(0));
-            // The truncated response for a recent time looks like a time long ago.
-            let is_truncated = now_ms().to_string().starts_with(&renewed);
+            // A bucket's truncated response for a recent time looks like a time long ago.
+            let is_truncated = self.backend.is_afar() && now_ms().to_string().starts_with(&renewed);
             if (is_truncated || u128::from(silent_ms) < DEAD_AFTER.as_millis()) && !self.is_abandoned(&mark) {
                 living.push(mark);
             } else {
