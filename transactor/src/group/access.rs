@@ -14,6 +14,7 @@ use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use tokio::time::Instant;
 
+use super::new_databases::RecentDeletions;
 use super::{GroupMember, result_of};
 use crate::engine::Engine;
 use crate::machine::{ACCESS_VERSION, ChangeAccess, Command, CommandResult, Refusal, Rules};
@@ -38,11 +39,17 @@ pub(super) struct Enforcement {
     revision: Mutex<Option<u64>>,
     /// Held from the review of a change of the grants until its outcome is known.
     turn: Arc<tokio::sync::Mutex<()>>,
+    pub(super) recent_deletions: RecentDeletions,
 }
 
 impl Default for Enforcement {
     fn default() -> Self {
-        Self { control: AccessControl::new(STALE_AFTER), revision: Mutex::default(), turn: Arc::default() }
+        Self {
+            control: AccessControl::new(STALE_AFTER),
+            revision: Mutex::default(),
+            turn: Arc::default(),
+            recent_deletions: RecentDeletions::default(),
+        }
     }
 }
 

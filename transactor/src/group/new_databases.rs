@@ -1,13 +1,16 @@
 //! Checks that a new database gives no credential access that was meant for other data.
 //!
 //! Grants refer to databases by name. A new database would therefore inherit the grants of a deleted one, and a copy
-//! would escape the policies of its source. Each check is O(rules).
+//! would escape the policies of its source.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard};
 
 use annals_db::Incarnation;
 use annals_edn::{Error, Subcode};
 use annals_store::internal::is_self_contained;
 use annals_transport::Caller;
-use annals_transport::auth::widening::{Lift, lifted_by_copy};
+use annals_transport::auth::widening::{Lift, Origin, lifted_by_copy};
 use annals_wire::db::incarnation_from_wire;
 use annals_wire::v1;
 
@@ -16,6 +19,13 @@ use super::access::review::MAX_HINTED_GRANTS;
 use crate::engine::Engine;
 use crate::intake::Phase;
 use crate::machine::{RESTRICTIONS_VERSION, Rules};
+
+/// The number of deletions that a leader remembers.
+const MAX_RECENT_DELETIONS: usize = 1_000;
+
+/// The names of the databases that this process has deleted last, which identify the source of an undeletion.
+#[derive(Default)]
+pub(super) struct RecentDeletions(Mutex<VecDeque<(Incarnation, String)>>);
 
 /// The database that a restore or a fork copies.
 pub(crate) struct CopySource<'a> {
@@ -32,7 +42,20 @@ struct Leftover<'a> {
     incarnation: Option<Incarnation>,
 }
 
+impl RecentDeletions {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(Incarnation, String)>> {
+        self.0.lock().expect("the lock of recent deletions is not poisoned")
+    }
+}
+
 impl<E: Engine> GroupMember<E> {
+    /// Remembers the name of a database that this member has deleted.
+    pub(crate) fn remember_deletion(&self, incarnation: Incarnation, name: &str) {
+        let mut recent = self.enforcement.recent_deletions.lock();
+        recent.push_front((incarnation, name.to_owned()));
+        recent.truncate(MAX_RECENT_DELETIONS);
+    }
+
     /// Checks that `caller` can create an empty database called `name`. The grants that make it an admin there remain,
     /// so that an application can delete and recreate its own database.
     ///
@@ -63,23 +86,31 @@ impl<E: Engine> GroupMember<E> {
         let source_name = known.as_deref().or(source.name);
         let keeps_name = source_name == Some(name);
         let mut leftovers = leftovers(&rules, name);
-        // Unlike a database that was created empty, a restored one has backups under earlier incarnations.
         leftovers.retain(|leftover| match leftover.incarnation {
-            Some(deleted) if is_self_contained(deleted) => source.incarnation != Some(deleted),
-            _ => !keeps_name,
+            Some(deleted) => source.incarnation != Some(deleted),
+            None => !keeps_name,
         });
         check_none(&rules, name, &leftovers)?;
         if keeps_name {
             return Ok(());
         }
         let grants: Vec<&v1::Grant> = rules.grants().collect();
-        lifted_by_copy(&grants, source_name, name).map_or(Ok(()), |lift| Err(exposed(lift, name)))
+        let origin = match source_name {
+            Some(known) if source.incarnation.is_some_and(is_self_contained) => Origin::Original(known),
+            Some(known) => Origin::Copy(known),
+            None => Origin::Unknown,
+        };
+        lifted_by_copy(&grants, origin, name).map_or(Ok(()), |lift| Err(exposed(lift, name)))
     }
 
-    /// The name of a database that exists, or whose deletion a grant has recorded.
+    /// The name of a database that exists, or whose deletion this member or a grant has recorded.
     fn name_of(&self, rules: &Rules, incarnation: Incarnation) -> Option<String> {
         if let Some(slot) = self.committed().get(incarnation) {
             return Some(slot.name.clone());
+        }
+        let recent = self.enforcement.recent_deletions.lock();
+        if let Some((_, name)) = recent.iter().find(|(deleted, _)| *deleted == incarnation) {
+            return Some(name.clone());
         }
         let mut deleted = rules.grants().flat_map(|grant| &grant.deleted_databases);
         let former = deleted.find(|former| incarnation_from_wire(&former.incarnation) == Some(incarnation));
@@ -125,10 +156,13 @@ fn check_none(rules: &Rules, name: &str, leftovers: &[Leftover<'_>]) -> Result<(
 
 fn exposed(Lift { wider, restricted }: Lift<'_>, name: &str) -> Error {
     let message = format!(
-        "in a copy called '{name}', the grant {} would let {} read what the policy of the grant {} hides",
+        "in a copy called '{name}', the grant {} could let {} read what the policy of the grant {} hides",
         wider.name, wider.principal, restricted.name
     );
-    let hint = format!("choose a name that the grant {} does not cover, or change that grant", wider.name);
+    let hint = format!(
+        "choose a name that the grant {} does not cover, or extend that grant to the source",
+        wider.name
+    );
     Error::of_subcode(Subcode::AccessWidened, message)
         .hint(hint)
         .with("database", name)

@@ -50,6 +50,7 @@ impl<E: Engine> GroupMember<E> {
         else {
             return Err(not_found(&slot.name));
         };
+        self.remember_deletion(incarnation, &slot.name);
         let remains = self.remains(slot, failure, loss);
         if self.store().shared().is_some() {
             self.parts().collector.deleted().insert(incarnation, slot.root());

@@ -27,8 +27,25 @@ pub struct Transition<'a> {
     after: BTreeMap<&'a str, &'a Grant>,
 }
 
+/// The database that a copy is made of.
+#[derive(Clone, Copy, Debug)]
+pub enum Origin<'a> {
+    /// It was created empty.
+    Original(&'a str),
+    /// It is a copy itself, so it may hold the data of any database.
+    Copy(&'a str),
+    /// It can be any database.
+    Unknown,
+}
+
 /// Grants by the principals that they can apply to.
-struct ByPrincipal<'a>(HashMap<String, Vec<&'a Grant>>);
+#[derive(Default)]
+struct ByPrincipal<'a> {
+    /// By their own principal, which may be a wildcard.
+    own: HashMap<&'a str, Vec<&'a Grant>>,
+    /// The grants of single JWT subjects, by the wildcard of their issuer.
+    subjects: HashMap<String, Vec<&'a Grant>>,
+}
 
 impl<'a> Transition<'a> {
     /// Applies `changes` to `grants`. The grants of a revoked key count as remaining. O(n log n).
@@ -91,37 +108,48 @@ impl<'a> Transition<'a> {
 
 impl<'a> ByPrincipal<'a> {
     fn new(grants: impl IntoIterator<Item = &'a Grant>) -> Self {
-        let mut groups = HashMap::<_, Vec<_>>::new();
+        let mut index = Self::default();
         for grant in grants {
-            groups.entry(Self::group_of(grant)).or_default().push(grant);
+            index.own.entry(grant.principal.as_str()).or_default().push(grant);
+            if let Some(wildcard) = Self::wildcard_above(grant) {
+                index.subjects.entry(wildcard).or_default().push(grant);
+            }
         }
-        Self(groups)
+        index
     }
 
     /// The grants that have a principal in common with `grant`.
     fn sharing(&self, grant: &Grant) -> impl Iterator<Item = &'a Grant> {
-        let group = self.0.get(&Self::group_of(grant)).into_iter().flatten().copied();
-        group.filter(|other| share_principal(grant, other))
+        let principal = grant.principal.as_str();
+        let related = match Self::wildcard_above(grant) {
+            Some(wildcard) => self.own.get(wildcard.as_str()),
+            None => self.subjects.get(principal),
+        };
+        self.own.get(principal).into_iter().chain(related).flatten().copied()
     }
 
-    fn group_of(grant: &Grant) -> String {
-        any_subject(&grant.principal).unwrap_or_else(|| grant.principal.clone())
+    fn wildcard_above(grant: &Grant) -> Option<String> {
+        any_subject(&grant.principal).filter(|wildcard| *wildcard != grant.principal)
     }
 }
 
-/// A policy of the database `source` that would not protect its copy `target`. Without a `source`, the copy can be of
-/// any database.
+/// A policy that may protect the data of `origin`, but would not protect its copy `target`.
 #[must_use]
-pub fn lifted_by_copy<'a>(grants: &[&'a Grant], source: Option<&str>, target: &str) -> Option<Lift<'a>> {
+pub fn lifted_by_copy<'a>(grants: &[&'a Grant], origin: Origin<'_>, target: &str) -> Option<Lift<'a>> {
     let all = ByPrincipal::new(grants.iter().copied());
     for wider in grants.iter().copied().filter(|grant| covers(grant, target)) {
         let is_hidden = |database: &str| {
             !all.sharing(wider).any(|other| covers(other, database) && reads_as_much(other, wider))
         };
-        let is_lifted = |restricted: &&Grant| match source {
+        if let Origin::Original(source) | Origin::Copy(source) = origin
+            && !is_hidden(source)
+        {
+            continue;
+        }
+        let is_lifted = |restricted: &&Grant| match origin {
             _ if restricted.policy.is_none() => false,
-            Some(source) => covers(restricted, source) && is_hidden(source),
-            None => patterns(restricted).any(is_hidden),
+            Origin::Original(source) => covers(restricted, source),
+            Origin::Copy(_) | Origin::Unknown => patterns(restricted).any(is_hidden),
         };
         if let Some(restricted) = all.sharing(wider).find(is_lifted) {
             return Some(Lift { wider, restricted });

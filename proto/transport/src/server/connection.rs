@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::{BoxFuture, Either};
-use http::header::UPGRADE;
+use http::header::{AUTHORIZATION, UPGRADE};
 use http::{Extensions, Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -358,6 +358,10 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             request.headers_mut().remove(UPGRADE);
         }
         self.describe(request.extensions_mut());
+        // A bearer credential takes precedence over the certificate, so its failures must be throttled too.
+        if self.principal.is_some() && request.headers().contains_key(AUTHORIZATION) {
+            request.extensions_mut().insert(self.usage.clone());
+        }
         if request.uri().path() == MULTIPLEX_PATH {
             request.extensions_mut().insert(self.clone());
         }

@@ -12,7 +12,8 @@ fn page() -> String {
 # Metrics
 
 Every process serves `/metrics` in the Prometheus text format. The health port (`health_listen`) serves it over plain
-HTTP. The main port requires a client certificate with the `reader` role for all databases:
+HTTP. The main port requires a client certificate with the `reader` role for all databases.
+[Without a majority](access.md#revocation) it rejects a reader, so have alerts scrape the health port:
 
     curl http://127.0.0.1:7072/metrics
     curl --cacert ca.pem --cert client-me.pem --key client-me.key https://127.0.0.1:7071/metrics

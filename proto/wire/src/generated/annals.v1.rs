@@ -56,7 +56,7 @@ pub struct Grant {
     #[prost(message, optional, tag = "6")]
     pub policy: ::core::option::Option<Policy>,
     /// Those of `databases` that were deleted after the grant was made. No other database can be created under such a name.
-    /// To confirm the grant for the next database of that name, replace it with one that lacks the entry.
+    /// To confirm the grant for the next database of that name, send it with `create_grant`, without the entry.
     #[prost(message, repeated, tag = "7")]
     pub deleted_databases: ::prost::alloc::vec::Vec<FormerDatabase>,
 }

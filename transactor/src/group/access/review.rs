@@ -85,7 +85,15 @@ fn as_stored(rules: &Rules, change: Change) -> Change {
                 None => Change::CreateGrant(grant),
             }
         }
-        Change::ReplaceGrant(grant) => Change::ReplaceGrant(convert(grant)),
+        Change::ReplaceGrant(grant) => {
+            let mut grant = convert(grant);
+            // A change of the role or the policy does not confirm the grant.
+            if let Some(existing) = rules.grant(&grant.name) {
+                grant.deleted_databases.clone_from(&existing.deleted_databases);
+                grant.deleted_databases.retain(|former| grant.databases.contains(&former.name));
+            }
+            Change::ReplaceGrant(grant)
+        }
         other => other,
     }
 }

@@ -94,13 +94,16 @@ fn a_copy_lifts_a_policy_if_its_name_has_a_wider_grant() {
     grants.push(grant("other", "cert:bob", &["archive"], "(doc/other? ?e)"));
     let grants: Vec<&Grant> = grants.iter().collect();
     for (source, target, expected) in [
-        (Some("docs"), "test-1", Some("stock")),
-        (Some("docs"), "archive", Some("other")),
-        (Some("docs"), "docs-2", None),
-        (Some("docs"), "docs", None),
-        (Some("stock"), "test-1", None),
-        (None, "test-1", Some("stock")),
-        (None, "elsewhere", None),
+        (Origin::Original("docs"), "test-1", Some("stock")),
+        (Origin::Original("docs"), "archive", Some("other")),
+        (Origin::Original("docs"), "docs-2", None),
+        (Origin::Original("docs"), "docs", None),
+        (Origin::Original("stock"), "test-1", None),
+        (Origin::Original("tmp"), "test-1", None),
+        (Origin::Copy("tmp"), "test-1", Some("stock")),
+        (Origin::Copy("stock"), "test-1", None),
+        (Origin::Unknown, "test-1", Some("stock")),
+        (Origin::Unknown, "elsewhere", None),
     ] {
         let lift = lifted_by_copy(&grants, source, target);
         assert_eq!(lift.map(|lift| lift.wider.name.as_str()), expected, "{source:?} as {target}");

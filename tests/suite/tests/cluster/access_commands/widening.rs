@@ -32,6 +32,12 @@ fn certified(admin: &Cli, pki: &str, name: &str, rights: &str) -> Cli {
     admin.with_env(&[("ANNALS_CERT", &cert), ("ANNALS_KEY", &key)])
 }
 
+fn delete_and_undelete(admin: &Cli, database: &str) {
+    let notes = errors(&admin.output(&["db", "delete", database]));
+    let command = notes.lines().find(|line| line.contains("db undelete")).expect("it can be undone");
+    admin.ok(&["db", "undelete", database, command.rsplit(' ').next().expect("a root")]);
+}
+
 #[test]
 fn a_credential_names_its_role_and_its_databases() {
     let (_folder, admin, _server) = cluster("--memory");
@@ -86,6 +92,7 @@ fn a_policy_protects_the_copies_of_its_database() {
     }
     admin.ok("fork docs forked");
     admin.ok("restore backups docs --as restored");
+    is_rejected(&admin, "fork forked test-1", "the policy of the grant key:acme");
     reads(&bob, "docs", RESTRICTED);
     ["forked", "restored"].iter().for_each(|copy| reads(&bob, copy, DENIED));
 
@@ -94,6 +101,7 @@ fn a_policy_protects_the_copies_of_its_database() {
     reads(&certified(&admin, ".annals/pki", "bob", "--role admin"), "docs", DENIED);
     admin.create("other", SCHEMA);
     admin.ok("fork other test-2");
+    delete_and_undelete(&admin, "test-2");
 }
 
 #[test]
@@ -109,12 +117,14 @@ fn the_grants_of_a_deleted_database_apply_only_to_its_restore() {
     {
         is_rejected(&admin, line, "access grant confirm key:former --database trial");
     }
-    // The second restore is of an earlier incarnation.
-    for _ in 0..2 {
-        admin.ok("restore backups trial");
-        reads(&former, "trial", EVERYTHING);
-        admin.ok("db delete trial");
-    }
+    admin
+        .ok("access grant create key:former --principal key:former --role writer --database trial --replace");
+    is_rejected(&admin, "db create trial", "key:former");
+    admin.ok("restore backups trial");
+    reads(&former, "trial", EVERYTHING);
+    delete_and_undelete(&admin, "trial");
+    reads(&former, "trial", EVERYTHING);
+    admin.ok("db delete trial");
 
     admin.ok("access grant confirm key:former --database trial");
     admin.create("trial", SCHEMA);
@@ -171,6 +181,7 @@ fn the_grants_of_an_earlier_cluster_version_are_covered() {
         .ok(&format!("access grant create bob --principal cert:bob --role reader --database docs {POLICY}"));
     folder.ok("access key create former --role reader --database trial");
     reads(&bob, "trial", DENIED);
+    delete_and_undelete(&folder, "trial");
     folder.ok("db delete trial");
     is_rejected(&folder, "access grant remove bob", "annals cluster finalize");
     is_rejected(&folder, "db create trial", "key:former");

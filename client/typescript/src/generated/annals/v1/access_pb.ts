@@ -153,7 +153,7 @@ export type Grant = Message<"annals.v1.Grant"> & {
 
   /**
    * Those of `databases` that were deleted after the grant was made. No other database can be created under such a name.
-   * To confirm the grant for the next database of that name, replace it with one that lacks the entry.
+   * To confirm the grant for the next database of that name, send it with `create_grant`, without the entry.
    *
    * @generated from field: repeated annals.v1.FormerDatabase deleted_databases = 7;
    */
