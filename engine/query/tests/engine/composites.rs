@@ -201,7 +201,10 @@ fn excisions_and_schema_changes_do_not_change_a_page() {
             && !uses_composite(&index(&apply(&many, &format!("[{{:db/id :i/at {ONE}}}]"))))
     );
     let renamed = apply(&db, "[{:db/id :i/at :db/ident :i/time}]");
-    let reused = apply(&renamed, &format!("[{{:db/ident :i/at :db/valueType :db.type/long {ONE}}}]"));
+    let reused = apply(
+        &renamed,
+        &format!("[{{:db/ident :i/at :db/valueType :db.type/long {ONE}}} [:db/reuse-name :i/at]]"),
+    );
     assert!(uses_composite(&renamed) && !uses_composite(&apply(&reused, "[{:i/no 1 :i/at 1}]")));
 }
 

@@ -302,7 +302,8 @@ fn names_that_are_read_as_data_follow_a_rename() {
     }
     let db = commit(&docs(Options::default()), "[{:role/hides :secret/pay}]");
     let db = define(&db, "?a", ":where [(not-join [?a] [_ :role/hides ?n] [?a :db/ident ?n])]");
-    let reuse = "[{:db/ident :secret/pay :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
+    let reuse = "[{:db/ident :secret/pay :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+                  [:db/reuse-name :secret/pay]]";
     let db = commit(&commit(&db, rename), reuse);
     assert_eq!(read(&db, "(p/read? ?a)", "{}", "[:find [?p ...] :where [_ :doc/pay ?p]]"), "[]");
     assert_eq!(read(&db, "(p/read? ?a)", "{}", NAMES), "[\"low\" \"top\"]");
@@ -318,7 +319,8 @@ fn a_policy_keeps_reading_an_attribute_whose_former_name_is_reused() {
     let db = define(&db, "?e ?a", ":where [[?e :doc/old-kind :a] [?a :db/ident ?n] [(not= ?n :secret/pay)]]");
     let db = commit(
         &db,
-        "[{:db/ident :doc/kind :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]",
+        "[{:db/ident :doc/kind :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+          [:db/reuse-name :doc/kind]]",
     );
     assert_eq!(read(&db, "p/read?", "{}", NAMES), LOW);
 }
@@ -338,7 +340,8 @@ fn a_claim_that_is_compared_with_all_values_hides_no_other_type_and_gets_a_warni
 #[test]
 fn a_name_that_is_in_use_does_not_pass_to_another_attribute() {
     let rename = "[{:db/id :secret/pay :db/ident :doc/wage}]";
-    let reuse = "{:db/ident :secret/pay :db/valueType :db.type/long :db/cardinality :db.cardinality/one}";
+    let reuse = "{:db/ident :secret/pay :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+                 [:db/reuse-name :secret/pay]";
     let swap = "[{:db/id :secret/pay :db/ident :doc/due} {:db/id :doc/due :db/ident :secret/pay}]";
     let docs = docs(Options::default());
     let with_function = define(&docs, "?a", ":where [(not [?a :db/ident :secret/pay])]");

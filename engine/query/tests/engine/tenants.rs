@@ -176,7 +176,10 @@ fn a_policy_is_not_shared_between_different_histories_of_idents() {
         changes.iter().fold(db, |db, change| commit(&db, change))
     };
     let plain = with(0, &["[{:db/ident :s/b}]", "[{:db/ident :s/a}]"]);
-    let reused = with(1, &["[{:db/ident :s/a}]", "[{:db/id :s/a :db/ident :s/b}]", "[{:db/ident :s/a}]"]);
+    let reused = with(
+        1,
+        &["[{:db/ident :s/a}]", "[{:db/id :s/a :db/ident :s/b}]", "[{:db/ident :s/a} [:db/reuse-name :s/a]]"],
+    );
     assert_eq!(plain.schema().fingerprint(), reused.schema().fingerprint());
     for order in [[&plain, &reused], [&reused, &plain]] {
         let policies = Policies::default();

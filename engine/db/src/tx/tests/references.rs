@@ -252,7 +252,7 @@ fn a_declaration_is_checked_against_the_schema_and_the_data() {
         (r#"[{:db/id #e "a" :db.ref/target :n/key}]"#, "INVALID_INSTALL_ATTRIBUTE"),
         ("[{:db/id :db.ref/target :db/ident :my/target}]", "INVALID_ALTER_ATTRIBUTE"),
         ("[{:db/excise :db.ref/target}]", "INVALID_EXCISION"),
-        ("[{:db/id :n/text :db/ident :n/id}]", "INVALID_ALTER_ATTRIBUTE"),
+        ("[{:db/id :n/text :db/ident :n/id} [:db/reuse-name :n/id]]", "INVALID_ALTER_ATTRIBUTE"),
         ("[[:db/retract :n/remove :db.ref/target] {:n/remove 77}]", "ok"),
         (&declare(":db.ref/target :n/key :db.ref/onDelete :reject"), "ok"),
         (&declare(":db.ref/target :n/text"), "INVALID_ALTER_ATTRIBUTE"),

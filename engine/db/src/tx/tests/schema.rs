@@ -140,7 +140,11 @@ fn former_idents_resolve_until_they_are_given_away() {
     world.commit("[{:db/id :p/name :db/ident :p/label}]");
     world.commit(r#"[{:db/id "e" :p/name "x"}]"#);
     assert_eq!(world.facts("e"), ["+e :p/label \"x\""]);
-    world.commit(&attribute(":p/name", ":db/valueType :db.type/long"));
+    world.commit(&attribute(":p/name", ":db/valueType :db.type/long").replacen(
+        '[',
+        "[[:db/reuse-name :p/name] ",
+        1,
+    ));
     world.commit(r#"[{:db/id #e "e" :p/name 5}]"#);
     assert_eq!(world.facts("e").len(), 2);
     world.commit("[[:db/retract :st/on :db/ident :st/on]]");

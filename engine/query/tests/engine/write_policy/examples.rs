@@ -166,9 +166,12 @@ fn constraints_see_everything_and_name_nothing_hidden() {
     ];
     let writer = Writer::new(&[OPEN], &[OWN]);
     check(&writer, &with(&documents(), &[rules]), &cases);
-    let db = with(&documents(), &[PAIR, "[[:db/add :d/pair :db.attr/preds string?]]"]);
+    let db = with(
+        &documents(),
+        &[PAIR, r#"[[:db/add :d/pair :db.attr/preds string?] [:db/checked "annals.tx"]]"#],
+    );
     check(&writer, &db, &[("[[:db/add 1 :d/n 11]]", "ATTR_PRED")]);
-    let unique = PAIR.replace("}]", " :db/unique :db.unique/value}]");
+    let unique = PAIR.replace("}]", r#" :db/unique :db.unique/value} [:db/checked "annals.tx"]]"#);
     let db = with(&documents(), &[&unique, "[{:d/n 11 :d/secret 4711}]"]);
     check(&writer, &db, &[("[[:db/add 1 :d/n 11]]", "UNIQUE_CONFLICT")]);
 }
