@@ -51,7 +51,7 @@ const FUNCTIONS: &str = r#"[
  {:db/ident :f/open :db/fn {:params [?no] :tx [{:account/no ?no :account/tags "new"} [:f/fund ?no]]}}
  {:db/ident :f/fund :db/fn {:params [?no] :tx [{:account/no ?no :account/balance 5}]}}
  {:db/ident :f/stamp
-  :db/fn {:params [?e] :where [[?e :account/balance] [(basis-t $) ?t] [(rand-int 1000000) ?r] [(+ ?t ?r) ?n]]
+  :db/fn {:params [?e] :where [[?e :account/balance] [(basis-t $) ?t] [(inc ?t) ?n]]
           :tx [{:line/amount ?n}]}}
  {:db/ident :f/transfers
   :db/fn {:params [[[?from ?to ?amount]]]
