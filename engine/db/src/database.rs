@@ -76,10 +76,12 @@ pub struct Db {
     actor: Option<Arc<Actor>>,
     /// where reads are recorded
     recorder: Option<Arc<Recorder>>,
+    /// the basis of the value that a private branch stands for
+    apparent_basis: Option<T>,
 }
 
 crate::thread_safe! {
-    Db: sources, filters, restriction, excisions, next_counter, skipped, last_instant, actor, recorder
+    Db: sources, filters, restriction, excisions, next_counter, skipped, last_instant, actor, recorder, apparent_basis
 }
 
 impl Db {
@@ -101,6 +103,7 @@ impl Db {
             last_instant: i64::MIN,
             actor: None,
             recorder: None,
+            apparent_basis: None,
         }
     }
 
@@ -177,6 +180,18 @@ impl Db {
             self.record_basis();
         }
         Ok(self.as_of(t))
+    }
+
+    /// The basis on which `basis-t` and random choices depend. It differs from [`Db::basis`] only while a transaction
+    /// checks its calls.
+    #[must_use]
+    pub fn apparent_basis(&self) -> T {
+        self.apparent_basis.unwrap_or(self.sources.basis)
+    }
+
+    /// This value, whose apparent basis stays the same when transactions are applied to it.
+    pub(crate) fn keeping_apparent_basis(self) -> Db {
+        Db { apparent_basis: Some(self.apparent_basis()), ..self }
     }
 
     /// Returns this value restricted to the datoms after `t`. If called twice, the later t applies.

@@ -1,5 +1,6 @@
 //! Callbacks from the database: stored functions, filters and row-level policies.
 
+mod computations;
 pub(crate) mod filter;
 pub(crate) mod functions;
 pub mod policy;

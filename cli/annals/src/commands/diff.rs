@@ -37,7 +37,9 @@ pub async fn run(client: &Client, arguments: &DiffArguments) -> Outcome {
     let names = Names::read(&reader).await?;
     let changes = net_changes(&reader, &names, from, to).await?;
     // The log is read under the policy's latest verdicts, so the check covers the transactions up to now.
-    check_visible(&reader, &[from, to], latest_t(&reader).await?).await?;
+    if from < to {
+        check_visible(&reader, &[from, to], latest_t(&reader).await?).await?;
+    }
     let format = HistoryFormat::or_default(arguments.format);
     print_changes(&reader, &names, &changes, format).await?;
     if changes.is_empty() && format == HistoryFormat::Text {

@@ -50,6 +50,7 @@ impl Db {
             last_instant: root.last_instant,
             actor: None,
             recorder: None,
+            apparent_basis: None,
         }
     }
 
@@ -158,6 +159,7 @@ impl Db {
             last_instant: self.last_instant,
             actor: self.actor.clone(),
             recorder: self.recorder.clone(),
+            apparent_basis: None,
         }
     }
 

@@ -74,6 +74,7 @@ impl Db {
             last_instant: body.instant,
             actor: self.actor.clone(),
             recorder: self.recorder.clone(),
+            apparent_basis: self.apparent_basis,
         })
     }
 
@@ -229,6 +230,7 @@ impl Db {
             last_instant: row.map_or(i64::MIN, |row| row.instant),
             actor: self.actor.clone(),
             recorder: self.recorder.clone(),
+            apparent_basis: None,
         };
         at.sources.schemas = match self.sources.schemas.at(t) {
             Some(schemas) => Arc::new(schemas),

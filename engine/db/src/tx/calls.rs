@@ -6,9 +6,9 @@
 //! - [`stale`] runs a call again if an earlier form has changed what it read.
 //! - [`overlaps`] finds the changes that several parts of the transaction make, and that would merge into one.
 //!
-//! [`branches`] holds the database values for such runs, and [`conflict`] has the errors.
+//! [`branch`] holds the database value for such runs, and [`conflict`] has the errors.
 
-mod branches;
+mod branch;
 mod conflict;
 mod overlaps;
 mod stale;
@@ -38,6 +38,8 @@ pub(super) use conflict::explain_conflicting_datoms;
 #[derive(Default)]
 pub(super) struct Calls {
     has_any: bool,
+    /// several rows of a call have resulted in one form, which may be a call that updates a value
+    has_repeated_rows: bool,
     /// the calls that a check may run again, by ascending place
     logged: Vec<LoggedCall>,
     reads: Vec<Read>,
@@ -110,7 +112,12 @@ impl Calls {
             recorder.drain_into(&mut self.reads);
             expansion?
         };
-        if call.follows_writes || reads_tempid.get() || !expansion.updates.is_empty() {
+        self.has_repeated_rows |= expansion.updates.iter().any(|update| update.is_repeated);
+        if call.follows_writes
+            || reads_tempid.get()
+            || self.has_repeated_rows
+            || !expansion.updates.is_empty()
+        {
             self.logged.push(LoggedCall {
                 place: call.place,
                 function: call.function,

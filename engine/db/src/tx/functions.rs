@@ -108,8 +108,8 @@ pub struct Update {
 pub struct Computation {
     /// the number of the variable that has the value
     pub variable: usize,
-    /// the number of the row, unless all rows compute the value from the same operands
-    pub row: Option<usize>,
+    /// the number of the first row that has the same operands
+    pub row: usize,
 }
 
 /// Returns the entity that a tempid stands for, if that is known yet.

@@ -88,94 +88,97 @@ impl Subcode {
     }
 
     pub(super) fn info(self) -> CodeInfo {
-        match self {
-            Subcode::TransactionConflict => CodeInfo {
-                name: "TX_CONFLICT",
-                kind: Kind::Conflict,
-                meaning: "A serializable transaction cannot continue, because something that it has read has changed.",
-                remedy: "Run the transaction again from its first read, with a new id. The client libraries do this until \
-                         their timeout expires. If conflicts persist, read less data, or look it up by an indexed attribute.",
-            },
-            Subcode::EntityNotFound => CodeInfo {
-                name: "ENTITY_NOT_FOUND",
-                kind: Kind::NotFound,
-                meaning: "The entity that the transaction writes to, or the transaction that it reverts, does not exist.",
-                remedy: "Check the identifier. To create an entity, write a map with a tempid. To bring a deleted one back, revert its deletion, or add `[:db/revive e]` to the transaction.",
-            },
-            Subcode::ReferenceNotFound => CodeInfo {
-                name: "REFERENCE_NOT_FOUND",
-                kind: Kind::Conflict,
-                meaning: "A checked reference points to an entity that does not exist, or is not of the required kind.",
-                remedy: "Check the identifier, or create the target in the same transaction. It may have been deleted.",
-            },
-            Subcode::EntityReferenced => CodeInfo {
-                name: "ENTITY_REFERENCED",
-                kind: Kind::Conflict,
-                meaning: "The transaction deletes an entity, or removes its identifying attribute, while a checked \
-                          reference points to it.",
-                remedy: "Delete or change the referring entities first, or in the same transaction.",
-            },
-            Subcode::NestedCommit => CodeInfo {
-                name: "NESTED_COMMIT",
-                kind: Kind::Incorrect,
-                meaning: "A serializable transaction conflicts with a commit that its own function has made.",
-                remedy: "Write through the transaction's handle, and pass it to the functions that you call. The inner \
-                         commit remains, and the transaction's own writes are not committed.",
-            },
-            Subcode::RevertConflict => CodeInfo {
-                name: "REVERT_CONFLICT",
-                kind: Kind::Conflict,
-                meaning: "A transaction cannot be reverted, because later transactions have changed its facts or its \
-                          entities.",
-                remedy: "The message names the facts. Revert the later transactions first, newest first, or write the \
-                         changes that you want in an ordinary transaction.",
-            },
-            Subcode::NotRevertible => CodeInfo {
-                name: "NOT_REVERTIBLE",
-                kind: Kind::Incorrect,
-                meaning: "A transaction cannot be reverted completely, for example because it changed the schema or a \
-                          part of it has been excised.",
-                remedy: "Read the transaction with `annals log`, and write the changes that you want in an ordinary \
-                         transaction.",
-            },
-            Subcode::StrictWarning => CodeInfo {
-                name: "STRICT_WARNING",
-                kind: Kind::Incorrect,
-                meaning: "A read has a warning, and the client is in strict mode.",
-                remedy: "Follow the hint. The detail `warning` has the code, which docs/pitfalls.md explains. If the \
-                         read is correct, ignore that code.",
-            },
-            Subcode::TruncatedRead => CodeInfo {
-                name: "TRUNCATED_READ",
-                kind: Kind::Incorrect,
-                meaning: "A serializable transaction patches an attribute of which it has read only the first 1,000 values.",
-                remedy: "The patch would retract the others. Pull the attribute with `:limit nil`, or change single \
-                         values with `:db/add` and `:db/retract`.",
-            },
-            Subcode::CallConflict => CodeInfo {
-                name: "CALL_CONFLICT",
-                kind: Kind::Incorrect,
-                meaning: "A call of a stored function reads or changes what another part of the same transaction changes. \
-                          All calls read the state before the transaction, so an update would be lost.",
-                remedy: "Send each call as its own transaction. To commit them atomically, make each call a separate \
-                         write of a serializable transaction, in which a write sees the earlier ones.",
-            },
-            Subcode::AccessWidened => CodeInfo {
-                name: "ACCESS_WIDENED",
-                kind: Kind::Incorrect,
-                meaning: "The request would give a credential access that it does not name, for example by lifting a policy.",
-                remedy: "The message names the grants. Change or remove them first, or confirm the change as the hint shows.",
-            },
-            Subcode::BackupIncomplete => CodeInfo {
-                name: "BACKUP_INCOMPLETE",
-                kind: Kind::Incorrect,
-                meaning: "A backup or a copy is unfinished, or does not record the access rules that a restore needs.",
-                remedy: "Repeat the command that wrote it. For a backup without access rules, specify the rules as the \
-                         hint shows.",
-            },
-        }
+        DESCRIPTIONS[self as usize]
     }
 }
+
+/// The description of each subcode, in the order of the variants.
+const DESCRIPTIONS: [CodeInfo; Subcode::ALL.len()] = [
+    CodeInfo {
+        name: "TX_CONFLICT",
+        kind: Kind::Conflict,
+        meaning: "A serializable transaction cannot continue, because something that it has read has changed.",
+        remedy: "Run the transaction again from its first read, with a new id. The client libraries do this until \
+                 their timeout expires. If conflicts persist, read less data, or look it up by an indexed attribute.",
+    },
+    CodeInfo {
+        name: "ENTITY_NOT_FOUND",
+        kind: Kind::NotFound,
+        meaning: "The entity that the transaction writes to, or the transaction that it reverts, does not exist.",
+        remedy: "Check the identifier. To create an entity, write a map with a tempid. To bring a deleted one back, revert its deletion, or add `[:db/revive e]` to the transaction.",
+    },
+    CodeInfo {
+        name: "REFERENCE_NOT_FOUND",
+        kind: Kind::Conflict,
+        meaning: "A checked reference points to an entity that does not exist, or is not of the required kind.",
+        remedy: "Check the identifier, or create the target in the same transaction. It may have been deleted.",
+    },
+    CodeInfo {
+        name: "ENTITY_REFERENCED",
+        kind: Kind::Conflict,
+        meaning: "The transaction deletes an entity, or removes its identifying attribute, while a checked \
+                  reference points to it.",
+        remedy: "Delete or change the referring entities first, or in the same transaction.",
+    },
+    CodeInfo {
+        name: "NESTED_COMMIT",
+        kind: Kind::Incorrect,
+        meaning: "A serializable transaction conflicts with a commit that its own function has made.",
+        remedy: "Write through the transaction's handle, and pass it to the functions that you call. The inner \
+                 commit remains, and the transaction's own writes are not committed.",
+    },
+    CodeInfo {
+        name: "REVERT_CONFLICT",
+        kind: Kind::Conflict,
+        meaning: "A transaction cannot be reverted, because later transactions have changed its facts or its \
+                  entities.",
+        remedy: "The message names the facts. Revert the later transactions first, newest first, or write the \
+                 changes that you want in an ordinary transaction.",
+    },
+    CodeInfo {
+        name: "NOT_REVERTIBLE",
+        kind: Kind::Incorrect,
+        meaning: "A transaction cannot be reverted completely, for example because it changed the schema or a \
+                  part of it has been excised.",
+        remedy: "Read the transaction with `annals log`, and write the changes that you want in an ordinary \
+                 transaction.",
+    },
+    CodeInfo {
+        name: "STRICT_WARNING",
+        kind: Kind::Incorrect,
+        meaning: "A read has a warning, and the client is in strict mode.",
+        remedy: "Follow the hint. The detail `warning` has the code, which docs/pitfalls.md explains. If the \
+                 read is correct, ignore that code.",
+    },
+    CodeInfo {
+        name: "TRUNCATED_READ",
+        kind: Kind::Incorrect,
+        meaning: "A serializable transaction patches an attribute of which it has read only the first 1,000 values.",
+        remedy: "The patch would retract the others. Pull the attribute with `:limit nil`, or change single \
+                 values with `:db/add` and `:db/retract`.",
+    },
+    CodeInfo {
+        name: "CALL_CONFLICT",
+        kind: Kind::Incorrect,
+        meaning: "A call of a stored function reads or changes what another part of the same transaction changes. \
+                  All calls read the state before the transaction, so an update would be lost.",
+        remedy: "Send each call as its own transaction. To commit them atomically, make each call a separate \
+                 write of a serializable transaction, in which a write sees the earlier ones.",
+    },
+    CodeInfo {
+        name: "ACCESS_WIDENED",
+        kind: Kind::Incorrect,
+        meaning: "The request would give a credential access that it does not name, for example by lifting a policy.",
+        remedy: "The message names the grants. Change or remove them first, or confirm the change as the hint shows.",
+    },
+    CodeInfo {
+        name: "BACKUP_INCOMPLETE",
+        kind: Kind::Incorrect,
+        meaning: "A backup or a copy is unfinished, or does not record the access rules that a restore needs.",
+        remedy: "Repeat the command that wrote it. For a backup without access rules, specify the rules as the \
+                 hint shows.",
+    },
+];
 
 impl CodeInfo {
     /// All codes, followed by all subcodes.

@@ -7,9 +7,10 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use annals_db::{Call, Computation, Db, Expansion, Fuel, Function, Functions, Update};
+use annals_db::{Call, Db, Expansion, Fuel, Function, Functions};
 use annals_edn::{Code, Edn, Error, Keyword, Symbol, read_one};
 
+use crate::database_hooks::computations::updates;
 use crate::database_hooks::stored_query::StoredQuery;
 use crate::database_hooks::stored_query::supervision::{Supervision, Supervisor};
 use crate::functions::{Nested, Operand};
@@ -18,7 +19,6 @@ use crate::prepared::size::compiled_bytes;
 use crate::syntax::stored::body::check_arity;
 use crate::syntax::stored::body::{Body, DefaultAnswer, FunctionKind, Refusal, TransactionTemplate};
 use crate::syntax::stored::template::Bindings;
-use crate::syntax::stored::updates::TemplateUpdate;
 use crate::values::datum::Datum;
 
 /// The capacity of the cache of compiled bodies.
@@ -155,36 +155,6 @@ fn expand(
         _ => {}
     }
     Ok(Expansion { tx_data: Edn::vector(forms), updates: updates(transaction, &rows, &instances) })
-}
-
-/// The updates of each instance of the template, which is given as the rows that agree on the template's variables.
-fn updates(transaction: &TransactionTemplate, rows: &[Vec<Edn>], instances: &[&[Vec<Edn>]]) -> Vec<Update> {
-    let templates = &transaction.updates;
-    let can_merge = |(at, x): (usize, &TemplateUpdate)| {
-        let is_same_attribute =
-            |y: &TemplateUpdate| x.attribute.as_ref().zip(y.attribute.as_ref()).is_none_or(|(x, y)| x == y);
-        templates[..at].iter().any(|y| x.value != y.value && is_same_attribute(y))
-    };
-    if rows.len() < 2 && !templates.iter().enumerate().any(can_merge) {
-        return Vec::new();
-    }
-    let agree_on = |rows: &[Vec<Edn>], columns: &[usize]| {
-        rows.windows(2).all(|pair| columns.iter().all(|at| pair[0][*at] == pair[1][*at]))
-    };
-    let is_shared = |update: &TemplateUpdate| {
-        agree_on(rows, &[update.value]) && agree_on(rows, &update.holders) && agree_on(rows, &update.sources)
-    };
-    let shared = Vec::from_iter(templates.iter().map(is_shared));
-    let mut updates = Vec::with_capacity(instances.len() * templates.len());
-    for (number, instance) in instances.iter().enumerate() {
-        updates.extend(templates.iter().zip(&shared).map(|(update, is_shared)| Update {
-            form: (number * transaction.forms.len() + update.form) as u32,
-            attribute: update.attribute.clone(),
-            computation: Computation { variable: update.value, row: (!is_shared).then_some(number) },
-            is_repeated: !agree_on(instance, &update.sources),
-        }));
-    }
-    updates
 }
 
 /// Instantiates the template once, with fresh tempids.

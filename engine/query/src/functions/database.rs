@@ -210,7 +210,7 @@ fn database<'a>(function: Function, operands: &[Operand<'a>]) -> Result<&'a Db, 
 
 fn basis_t(db: &Db) -> Datum {
     db.record_basis();
-    Datum::long(db.basis().0 as i64)
+    Datum::long(db.apparent_basis().0 as i64)
 }
 
 /// A claim of the actor; nil without an actor or without the claim.

@@ -209,7 +209,7 @@ pub(crate) fn seed(checked: &CheckedQuery, args: &[Argument]) -> u64 {
         match argument {
             Argument::Db(db) => {
                 db.record_basis();
-                (db.incarnation(), db.basis(), db.view()).hash(&mut hasher);
+                (db.incarnation(), db.apparent_basis(), db.view()).hash(&mut hasher);
                 db.filter_names().for_each(|name| name.hash(&mut hasher));
             }
             Argument::Events(db, start, end) | Argument::Transactions(db, start, end) => {

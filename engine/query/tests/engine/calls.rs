@@ -75,6 +75,27 @@ const FUNCTIONS: &str = r#"[
   :db/fn {:params [?counter [?amount ...]] :new [?line]
           :where [[?counter :account/balance ?n] [(inc ?n) ?next] [(+ ?n ?amount) ?total]]
           :tx [[:db/cas ?counter :account/balance ?n ?next] {:db/id ?line :line/amount ?total}]}}
+ {:db/ident :f/each :db/fn {:params [[[?from ?to ?amount]]] :tx [[:f/transfer ?from ?to ?amount]]}}
+ {:db/ident :f/pay
+  :db/fn {:params [?from [?to ...] ?amount]
+          :where [[?from :account/balance ?a] [(- ?a ?amount) ?a2] [?to :account/balance ?b] [(+ ?b ?amount) ?b2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:db/add ?to :account/balance ?b2]]}}
+ {:db/ident :f/charge
+  :db/fn {:params [[?order ...]] :where [[(get ?order :payer) ?e] [?e :account/balance ?n] [(dec ?n) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/post-by-rule
+  :db/fn {:rules [[(line ?e ?l ?x) [?l :line/account ?e] [?l :line/amount ?x]]]
+          :where [(line ?e ?l ?x) [?e :account/balance ?n] [(+ ?n ?x) ?m]] :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/count-lines
+  :db/fn {:where [[?l :line/account ?e] [?e :account/balance ?n] [(inc ?n) ?m]]
+          :tx [[:db/add ?e :account/balance ?m] [:db/retract ?l :line/amount]]}}
+ {:db/ident :f/revise
+  :db/fn {:params [[?e ...]] :where [[?e :account/balance ?n] [(inc ?n) ?m] [?l :line/account ?e]]
+          :tx [[:db/add ?e :account/balance ?m] [:db/add ?l :line/amount ?m]]}}
+ {:db/ident :f/add-at
+  :db/fn {:params [?e ?t] :require [{:where [[(basis-t $) ?t]]}] :where [[?e :account/balance ?n] [(inc ?n) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/refer :db/fn {:params [?e] :tx [{:line/account ?e}]}}
  {:db/ident :p/visible? :db/fn {:params [?e] :where [(or [?e :slot/hour] [?e :account/no])]}}]"#;
 
 /// The entities 1 to 6 are accounts with that number and a balance of 100. Account 6 has two equal lines.
@@ -159,6 +180,27 @@ fn a_lost_update_is_rejected_with_both_places() {
 }
 
 #[test]
+fn rows_are_told_apart_however_the_query_finds_them() {
+    let db = commit(&bank(), "[{:line/account 5 :line/amount 1}]");
+    for forms in [
+        "[:f/each [[1 2 30] [1 2 30]]]",
+        "[:f/pay 1 [2 3] 30]",
+        "[:f/charge [{:payer 1 :item 1} {:payer 1 :item 2}]]",
+        "[:f/post-by-rule]",
+        "[:f/count-lines]",
+        "[:f/add-at 1 4] [:f/add-at 1 4]",
+        "[:f/refer 1] [:f/delete 1]",
+    ] {
+        assert_eq!(rejection(&db, forms).code_info().name, "CALL_CONFLICT", "{forms}");
+    }
+    for forms in
+        ["[:f/each [[1 2 30] [3 4 30]]]", "[:f/pay 1 [2] 30]", "[:f/revise [5 6]]", "[:f/add-at 1 4]"]
+    {
+        commit(&db.fork(), &format!("[{forms}]"));
+    }
+}
+
+#[test]
 fn different_results_for_one_value_name_both_calls() {
     let error = rejection(&bank(), "[:f/add 1 1] [:f/add 1 2]");
     assert_eq!(error.code_info().name, "DATOMS_CONFLICT");
@@ -228,6 +270,32 @@ fn a_policy_does_not_hide_the_earlier_calls() {
     };
     assert_eq!(outcome("[[:f/book 9] [:f/book 12]]"), Ok(()));
     assert_eq!(outcome("[[:f/book 9] [:f/book 10]]"), Err("CALL_CONFLICT"));
+}
+
+#[test]
+fn a_conflict_does_not_reveal_a_hidden_member_of_a_composite() {
+    let hiding = "{:db/ident :p/not-hour? :db/fn {:params [?a] :where [(not [?a :db/ident :slot/hour])]}}";
+    let db = commit(&bank(), &format!("[{hiding} {{:db/id 9 :slot/room 1 :slot/hour 42}}]"));
+    let probe = "{:db/ident :f/probe :db/fn {:params [?key] :where [(not [_ :slot/key ?key])] :tx [{:line/amount 1}]}}";
+    let (db, functions, policies) =
+        (commit(&db, &format!("[{probe}]")), Datalog::default(), Policies::default());
+    let (read, write) = ([read_one("(p/not-hour? ?a)").unwrap()], [read_one("(some? ?e)").unwrap()]);
+    let callable = ["f/probe".to_owned()];
+    let outcome = |hour: u8| {
+        let policy = Policy { read: Some(&read), write: &write, functions: &callable };
+        let tx_data = read_one(&format!("[[:db/add 9 :slot/room 2] [:f/probe [2 {hour}]]]")).unwrap();
+        let body = policies.transact(
+            &db,
+            &db,
+            &tx_data,
+            &context(&db, &functions),
+            &actor("{}"),
+            Some(policy),
+            false,
+        );
+        body.map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!([outcome(41), outcome(42)], [Ok(()), Ok(())]);
 }
 
 fn random_call(random: &mut Random) -> String {

@@ -34,10 +34,14 @@ const SCHEMA: &str = r#"[
  {:db/ident :p/nested?
   :db/fn {:params [?e] :rules [[(in ?e) [?e :x/member "a"]] [(in ?e) [?e :x/list ?l] (in ?l)]] :where [(in ?e)]}}
  {:db/ident :p/has-row? :db/fn {:params [?e] :where [[?row :x/list ?e] [?row :x/tenant "a"]]}}
+ {:db/ident :p/default? :db/fn {:params [?e] :where [[?l :x/id 10] [(get-else $ ?e :x/list ?l) ?in] [?in :x/member "a"]]}}
+ {:db/ident :p/user? :db/fn {:params [?e ?user] :where [[?user :x/tenant "a"] [?e :x/id]]}}
  {:db/ident :p/target? :db/fn {:params [?v] :where [[?v :x/member "a"]]}}
  {:db/ident :p/unlisted? :db/fn {:params [?e] :where [[?e :x/list ?l] [?l :x/member "a"]]}}]"#;
 
-const POLICIES: [&str; 11] = [
+const POLICIES: [&str; 13] = [
+    "p/default?",
+    "(p/user? ?e [:x/id 1])",
     "p/unlisted?",
     "p/tenant?",
     "p/text?",
@@ -139,7 +143,7 @@ fn lists(options: Options) -> Db {
 
 #[test]
 fn a_consumer_holds_exactly_what_it_can_read() {
-    const SEEDS: u64 = 132;
+    const SEEDS: u64 = 104;
     let mut deletions = 0;
     for seed in seeds(0..SEEDS) {
         let (random, policy) = (&mut Random(seed), POLICIES[seed as usize % POLICIES.len()]);

@@ -18,10 +18,10 @@ pub(super) fn stale_read(tx: &Evaluated<'_>, reader: Place, writer: Place, a: At
     tx.places.at(tx.db, error.hint(IN_SEQUENCE), reader)
 }
 
-/// A tempid among the arguments of `call` is an entity that has facts.
+/// A tempid among the arguments of `call` resolves to an entity for which it returns something else.
 pub(super) fn upserted_tempid(tx: &Evaluated<'_>, call: Place) -> Error {
     let message = format!(
-        "form {} reads a tempid as a new entity, but the transaction resolves it to one that exists",
+        "form {} reads a tempid as an entity without an id or facts, but its result depends on those",
         path(tx, call, None)
     );
     let error =

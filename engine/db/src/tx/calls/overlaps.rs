@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::branches::Branches;
+use super::branch::Branch;
 use super::{BuiltInRead, Calls, Evaluated, LoggedCall, conflict};
 use crate::Result;
 use crate::datoms::id::{AttrId, EntityId};
@@ -16,6 +16,7 @@ use crate::tx::op::ResolvedFact;
 use crate::tx::paths::Place;
 
 /// Two rows of one call that may each have computed the same new value.
+#[derive(Clone, Copy)]
 struct MergedRows {
     places: [Place; 2],
     e: EntityId,
@@ -23,14 +24,12 @@ struct MergedRows {
 }
 
 pub(super) fn check(calls: &Calls, tx: &Evaluated<'_>) -> Result<()> {
-    let has_repeated_rows =
-        calls.logged.iter().flat_map(|call| &call.updates).any(|update| update.is_repeated);
     let mut merged: BTreeMap<usize, Vec<MergedRows>> = BTreeMap::new();
     let is_same_value = |x: &ResolvedFact, y: &ResolvedFact| {
         (x.e, x.a) == (y.e, y.a) && (!tx.is_many(x.a) || x.v.identical(&y.v))
     };
     for facts in tx.places.facts().chunk_by(is_same_value) {
-        if facts.len() > 1 || has_repeated_rows {
+        if facts.len() > 1 || calls.has_repeated_rows {
             let changes = Vec::from_iter(facts.iter().filter(|fact| tx.is_change(fact)));
             check_nested_calls(tx, &changes)?;
             find_merged_rows(calls, tx, &changes, &mut merged);
@@ -78,25 +77,33 @@ fn find_merged_rows(
 ) {
     let mut first: FxHashMap<usize, (Computation, Place)> = FxHashMap::default();
     for fact in changes.iter().filter(|fact| fact.added) {
+        let mut chain = Vec::new();
         for (place, form) in tx.places.paths().calls(fact.place) {
             let Ok(call) = calls.logged.binary_search_by_key(&place, |call| call.place) else { continue };
-            let Some(update) = update_of(tx, &calls.logged[call], form, fact.a) else { continue };
+            chain.push(call);
+            let updates = Vec::from_iter(updates_of(tx, &calls.logged[call], form, fact.a));
+            let Some(update) = updates.first() else { continue };
             let (computation, other) = *first.entry(call).or_insert((update.computation, fact.place));
-            if update.is_repeated || computation != update.computation {
-                merged.entry(call).or_default().push(MergedRows {
-                    places: [other, fact.place],
-                    e: fact.e,
-                    a: fact.a,
-                });
+            let rows = MergedRows { places: [other, fact.place], e: fact.e, a: fact.a };
+            if updates.iter().any(|update| update.is_repeated) {
+                // The value may have been computed by any call that the repeated form contains.
+                chain.iter().for_each(|call| merged.entry(*call).or_default().push(rows));
+            } else if computation != update.computation {
+                merged.entry(call).or_default().push(rows);
             }
         }
     }
 }
 
-/// The update of `a` in the form that `call` has returned at the index `form`.
-fn update_of<'c>(tx: &Evaluated<'_>, call: &'c LoggedCall, form: u32, a: AttrId) -> Option<&'c Update> {
+/// The updates of `a` in the form that `call` has returned at the index `form`.
+fn updates_of<'c>(
+    tx: &Evaluated<'_>,
+    call: &'c LoggedCall,
+    form: u32,
+    a: AttrId,
+) -> impl Iterator<Item = &'c Update> {
     let rest = &call.updates[call.updates.partition_point(|update| update.form < form)..];
-    rest.iter().take_while(|update| update.form == form).find(|update| match &update.attribute {
+    rest.iter().take_while(move |update| update.form == form).filter(move |update| match &update.attribute {
         Some(ident) => tx.db.schema().attribute_of(ident).is_some_and(|attribute| attribute.id == a),
         None => true,
     })
@@ -105,8 +112,8 @@ fn update_of<'c>(tx: &Evaluated<'_>, call: &'c LoggedCall, form: u32, a: AttrId)
 /// Rows lose nothing if they would compute the same from the new values, as with a maximum.
 fn check_merged_rows(tx: &Evaluated<'_>, call: &LoggedCall, merged: &[MergedRows]) -> Result<()> {
     let values: FxHashSet<_> = merged.iter().map(|rows| (rows.e, rows.a)).collect();
-    let branches = Branches::new(tx).after(values.iter().flat_map(|(e, a)| tx.datoms(*e, *a)))?;
-    if branches.differ_for(call, &tx.caller.fuel.times(2))? {
+    let branch = Branch::new(tx).after(values.iter().flat_map(|(e, a)| tx.datoms(*e, *a)))?;
+    if branch.changes_result(call, &tx.caller.fuel.times(2))? {
         return Err(conflict::merged_rows(tx, merged[0].places, merged[0].a));
     }
     Ok(())
@@ -125,26 +132,31 @@ fn check_built_in(tx: &Evaluated<'_>, read: &BuiltInRead) -> Result<()> {
     }
 }
 
-/// A call that deletes an entity must not miss a fact that an earlier form has added to it.
+/// A call that deletes an entity must not miss a fact that an earlier form has added to it, or a reference to it.
 fn check_deletions(tx: &Evaluated<'_>) -> Result<()> {
     if tx.deleted.is_empty() {
         return Ok(());
     }
-    for facts in tx.places.facts().chunk_by(|x, y| x.e == y.e) {
-        if !tx.deleted.contains(&facts[0].e) {
-            continue;
+    // The last form of a call that retracts a fact of each deleted entity.
+    let mut deletions: FxHashMap<EntityId, Place> = FxHashMap::default();
+    for fact in tx.places.facts() {
+        if !fact.added && tx.deleted.contains(&fact.e) && tx.owner(fact.place).is_some() {
+            let last = deletions.entry(fact.e).or_insert(fact.place);
+            *last = std::cmp::max_by_key(*last, fact.place, |place| tx.order(*place));
         }
-        let added = facts.iter().filter(|fact| fact.added && tx.is_change(fact));
-        let Some(first) = added.min_by_key(|fact| tx.order(fact.place)) else { continue };
-        let is_later_call = |fact: &&ResolvedFact| {
-            let owner = tx.owner(fact.place);
-            !fact.added
-                && owner.is_some()
-                && owner != tx.owner(first.place)
-                && tx.order(first.place) < tx.order(fact.place)
+    }
+    for fact in tx.places.facts().iter().filter(|fact| fact.added) {
+        let target = match fact.v {
+            // A transaction's annotation may name what it deletes.
+            Value::Ref(target) if fact.e.as_t().is_none() => Some(target),
+            _ => None,
         };
-        if let Some(deletion) = facts.iter().find(is_later_call) {
-            return Err(conflict::stale_read(tx, deletion.place, first.place, first.a));
+        for deletion in target.iter().chain([&fact.e]).filter_map(|e| deletions.get(e)) {
+            let is_missed =
+                tx.order(fact.place) < tx.order(*deletion) && tx.owner(fact.place) != tx.owner(*deletion);
+            if is_missed && tx.is_change(fact) {
+                return Err(conflict::stale_read(tx, *deletion, fact.place, fact.a));
+            }
         }
     }
     Ok(())

@@ -6,7 +6,7 @@
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
-use super::branches::Branches;
+use super::branch::Branch;
 use super::{Calls, Evaluated, LoggedCall, conflict};
 use crate::Result;
 use crate::database::changes_everything;
@@ -54,14 +54,14 @@ pub(super) fn check(calls: &Calls, tx: &Evaluated<'_>) -> Result<()> {
     }
     let mut changes = Vec::from_iter(data(tx).filter_map(|datom| Change::of(tx, datom)));
     changes.compact().sort_by_key(|change| change.order);
-    let (mut branches, mut applied) = (Branches::new(tx), 0);
+    let (mut branch, mut applied) = (Branch::new(tx), 0);
     let fuel = tx.caller.fuel.times(FUEL_FACTOR);
     for call in suspects {
         let order = tx.order(call.place);
         let earlier = changes.partition_point(|change| change.order < order);
-        branches = branches.after(changes[applied..earlier].iter().map(|change| change.datom))?;
+        branch = branch.after(changes[applied..earlier].iter().map(|change| change.datom))?;
         applied = earlier;
-        if branches.differ_for(call, &fuel)? {
+        if branch.changes_result(call, &fuel)? {
             return Err(explain(tx, call, &changes[..earlier])?);
         }
     }
@@ -78,8 +78,8 @@ fn explain(tx: &Evaluated<'_>, call: &LoggedCall, changes: &[Change<'_>]) -> Res
     let (mut low, mut high) = (0, changes.len());
     while low < high {
         let middle = low.midpoint(high);
-        let branches = Branches::new(tx).after(changes[..middle].iter().map(|change| change.datom))?;
-        if branches.differ_for(call, &tx.caller.fuel.times(FUEL_FACTOR))? {
+        let branch = Branch::new(tx).after(changes[..middle].iter().map(|change| change.datom))?;
+        if branch.changes_result(call, &tx.caller.fuel.times(FUEL_FACTOR))? {
             high = middle;
         } else {
             low = middle + 1;

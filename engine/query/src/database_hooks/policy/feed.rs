@@ -82,7 +82,9 @@ impl FeedReader {
         for predicate in &read {
             let compiled = policies.compiled(predicate, &present).map_err(concealed)?;
             let own = compiled.reads(&present);
-            links.push(compiled.links(&present, &actor).map_err(concealed)?);
+            let own_links = compiled.links(&present, &actor).map_err(concealed)?;
+            reads.attributes.extend(own_links.unlinked.iter().map(|read| read.a));
+            links.push(own_links);
             reads.attributes.extend(own.attributes);
             reads.names |= own.names;
             functions.extend(compiled.functions().iter().map(|function| function.name.clone()));

@@ -3,12 +3,15 @@
 //! If two rows compute one of them for the same entity, their equal writes would merge. This module only describes what
 //! tells such rows apart. The transaction decides whether they collide.
 
+mod routes;
+
 use annals_edn::{Edn, Keyword, Node, Symbol};
 
 use super::body::FunctionParam;
 use super::link::calls_unknown;
 use super::template::variables;
-use crate::syntax::parse::variable;
+use crate::syntax::parse::{is_blank, variable};
+pub(crate) use routes::Route;
 
 /// A computed value in one form of a template. Variables are columns of the rows of the function's query.
 pub(crate) struct TemplateUpdate {
@@ -21,6 +24,10 @@ pub(crate) struct TemplateUpdate {
     pub(crate) holders: Vec<usize>,
     /// where the other operands come from: their entities, and their positions in the lists among the arguments
     pub(crate) sources: Vec<usize>,
+    /// how the query arrives at the holders
+    pub(crate) routes: Vec<Route>,
+    /// the indexes of the updates that share an operand with this one, as a debit does with its credits
+    pub(crate) counterparts: Vec<usize>,
 }
 
 /// The clauses of a `:where`, by what they bind.
@@ -28,6 +35,8 @@ pub(super) struct DataFlow<'a> {
     params: &'a [FunctionParam],
     lookups: Vec<Lookup<'a>>,
     derivations: Vec<Derivation>,
+    /// the entities of the patterns that have a constant value
+    selected: Vec<&'a Symbol>,
 }
 
 /// A pattern or a `get-else` that binds a value.
@@ -41,8 +50,8 @@ struct Lookup<'a> {
 struct Derivation {
     inputs: Vec<Symbol>,
     outputs: Vec<Symbol>,
-    /// whether it can return several rows
-    is_relation: bool,
+    /// the outputs that tell its rows apart, if it can return several
+    distinguishing: Vec<Symbol>,
     /// a superset of the attributes that it reads, in which `None` stands for all
     attributes: Vec<Option<Keyword>>,
 }
@@ -59,9 +68,25 @@ struct Operands<'a> {
     sources: Vec<&'a Symbol>,
 }
 
+impl TemplateUpdate {
+    fn new(form: usize, attribute: Option<Keyword>, value: usize) -> TemplateUpdate {
+        let (holders, sources) = (Vec::new(), Vec::new());
+        TemplateUpdate {
+            form,
+            attribute,
+            value,
+            holders,
+            sources,
+            routes: Vec::new(),
+            counterparts: Vec::new(),
+        }
+    }
+}
+
 impl<'a> DataFlow<'a> {
     pub(super) fn new(params: &'a [FunctionParam], clauses: &'a [Edn], rules: Option<&Edn>) -> DataFlow<'a> {
-        let mut flow = DataFlow { params, lookups: Vec::new(), derivations: Vec::new() };
+        let mut flow =
+            DataFlow { params, lookups: Vec::new(), derivations: Vec::new(), selected: Vec::new() };
         let mut compound = Vec::new();
         for clause in clauses {
             match clause.as_seq().unwrap_or_default() {
@@ -80,18 +105,26 @@ impl<'a> DataFlow<'a> {
         bound.extend(flow.lookups.iter().flat_map(|it| it.entity.into_iter().chain([it.value])).cloned());
         bound.extend(flow.derivations.iter().flat_map(|derivation| derivation.outputs.clone()));
         for clause in compound.into_iter().filter(|clause| !is_negation(clause)) {
-            let (inputs, outputs) = variables_of(clause).into_iter().partition(|var| bound.contains(var));
+            let (inputs, outputs): (Vec<_>, _) =
+                variables_of(clause).into_iter().partition(|var| bound.contains(var));
+            let mut distinguishing = exported_variables(clause);
+            distinguishing.retain(|var| !inputs.contains(var));
             let attributes = attributes_in(clause, rules);
-            flow.derivations.push(Derivation { inputs, outputs, is_relation: false, attributes });
+            flow.derivations.push(Derivation { inputs, outputs, distinguishing, attributes });
         }
         flow
     }
 
     fn add_lookup(&mut self, terms: &'a [Edn]) {
-        if let [entity, attribute, value, ..] = terms
-            && let Some(value) = variable(value)
-        {
-            self.lookups.push(Lookup { entity: variable(entity), attribute: attribute.as_keyword(), value });
+        let [entity, attribute, value, ..] = terms else { return };
+        match variable(value) {
+            Some(value) => self.lookups.push(Lookup {
+                entity: variable(entity),
+                attribute: attribute.as_keyword(),
+                value,
+            }),
+            None if is_blank(value) => {}
+            None => self.selected.extend(variable(entity)),
         }
     }
 
@@ -111,34 +144,69 @@ impl<'a> DataFlow<'a> {
             // The variables within an argument are those of a subquery.
             inputs: parts.iter().filter_map(variable).cloned().collect(),
             outputs: variables_of(binding),
-            is_relation: is_list_binding(binding),
+            distinguishing: if is_list_binding(binding) { variables_of(binding) } else { Vec::new() },
             attributes: attributes_in(&Edn::vector(vec![call.clone()]), rules.filter(|_| takes_rules)),
         });
     }
 
     /// The updates of `forms`. Adds the variables that they need to `columns`, which starts with those of the template.
     pub(super) fn updates(&self, forms: &[Edn], columns: &mut Vec<Symbol>) -> Vec<TemplateUpdate> {
-        let mut updates = Vec::new();
+        let (template, mut updates, mut inputs) = (columns.clone(), Vec::new(), Vec::new());
         for (at, form) in forms.iter().enumerate() {
             let (mut written, in_form) = (Vec::new(), variables_of(form));
             written_values(form, &mut written);
             for (attribute, var) in written {
-                let Some(value) = columns.iter().position(|column| column == var) else { continue };
-                if self.param_of(var).is_some() || !self.derivations.iter().any(|it| it.outputs.contains(var))
-                {
+                let Some(value) = template.iter().position(|column| column == var) else { continue };
+                let is_computed = self.derivations.iter().any(|it| it.outputs.contains(var));
+                if !is_computed || self.param_of(var).is_some() {
                     continue;
                 }
                 let mut operands = Operands::default();
                 self.trace(var, &in_form, &mut operands);
                 for attribute in operands.updated_attributes(attribute) {
-                    let [holders, sources] = self
-                        .origins(&operands, attribute.as_ref())
+                    let [holders, sources] = self.origins(&operands, attribute.as_ref());
+                    let routes =
+                        holders.iter().flat_map(|holder| self.routes(holder, &template, columns)).collect();
+                    let [holders, sources] = [holders, sources]
                         .map(|vars| vars.into_iter().map(|var| column_of(var, columns)).collect());
-                    updates.push(TemplateUpdate { form: at, attribute, value, holders, sources });
+                    inputs.push(self.given_operands(&operands, attribute.as_ref()));
+                    updates.push(TemplateUpdate {
+                        holders,
+                        sources,
+                        routes,
+                        ..TemplateUpdate::new(at, attribute, value)
+                    });
                 }
             }
+            updates.extend(self.repeated_call(at, form, columns));
+            inputs.resize(updates.len(), Vec::new());
+        }
+        for (at, update) in updates.iter_mut().enumerate() {
+            let shares_operand =
+                |other: &usize| *other != at && inputs[*other].iter().any(|it| inputs[at].contains(it));
+            update.counterparts = (0..inputs.len()).filter(shares_operand).collect();
         }
         updates
+    }
+
+    /// If `form` is a call with values from a list, equal elements result in one call, which may be an update.
+    fn repeated_call(&self, at: usize, form: &Edn, columns: &mut Vec<Symbol>) -> Option<TemplateUpdate> {
+        let operation = form.as_seq()?.first()?;
+        if operation.as_keyword().is_some_and(|name| matches!(name.namespace(), Some("db" | "db.fn"))) {
+            return None;
+        }
+        let vars = variables_of(form);
+        let sources = Vec::from_iter(
+            vars.iter().filter_map(|var| self.position_of(var)).map(|it| column_of(it, columns)),
+        );
+        Some(TemplateUpdate { sources: sources.clone(), ..TemplateUpdate::new(at, None, *sources.first()?) })
+    }
+
+    /// The parameters and the stored values among `operands`, apart from the old value of `attribute`.
+    fn given_operands<'s>(&self, operands: &Operands<'s>, attribute: Option<&Keyword>) -> Vec<&'s Symbol> {
+        let stored =
+            operands.lookups.iter().filter(|lookup| lookup.attribute != attribute).map(|lookup| lookup.value);
+        operands.visited.iter().copied().filter(|var| self.param_of(var).is_some()).chain(stored).collect()
     }
 
     fn param_of(&self, var: &Symbol) -> Option<&'a FunctionParam> {
@@ -162,9 +230,7 @@ impl<'a> DataFlow<'a> {
         operands.lookups.extend(self.lookups.iter().filter(|lookup| lookup.value == var));
         for derivation in self.derivations.iter().filter(|derivation| derivation.outputs.contains(var)) {
             operands.attributes.extend(derivation.attributes.iter().cloned());
-            if derivation.is_relation {
-                operands.sources.extend(&derivation.outputs);
-            }
+            operands.sources.extend(&derivation.distinguishing);
             for input in &derivation.inputs {
                 // How the query finds the entity that is updated does not matter.
                 if !derivation.attributes.is_empty() && in_form.contains(input) {
@@ -263,6 +329,14 @@ fn attributes_in(clause: &Edn, rules: Option<&Edn>) -> Vec<Option<Keyword>> {
         open.extend(form.as_map().unwrap_or_default().iter().flat_map(|(key, value)| [key, value]));
     }
     found
+}
+
+/// The arguments of a rule, or the variables that an `or-join` lists.
+fn exported_variables(clause: &Edn) -> Vec<Symbol> {
+    match clause.as_seq().unwrap_or_default() {
+        [head, joined, ..] if is_symbol(head, "or-join") => variables_of(joined),
+        parts => parts.iter().filter_map(variable).cloned().collect(),
+    }
 }
 
 fn variables_of(form: &Edn) -> Vec<Symbol> {

@@ -13,6 +13,7 @@ use super::{Atom, Flow, Form, Values};
 use crate::database_hooks::predicate::call::Part;
 use crate::functions::Function;
 use crate::syntax::ast::VarId;
+use crate::values::datum::Datum;
 use crate::values::identify;
 
 /// The reads of a policy, apart from those of the datom's own entity.
@@ -93,10 +94,29 @@ impl Flow {
                 links.unlinked.push(UnlinkedRead { a, anchors });
             }
         }
-        // A lookup ref can come to identify another entity.
-        let lookups = self.lookup_attributes(db.schema());
-        links.reads.extend(lookups.map(|a| Link { a: Some(a), is_reached_by_value: false }));
+        links.unlinked.extend(self.lookup_refs(db, values)?);
         Ok(links)
+    }
+
+    /// The reads of the lookup refs, each of which can come to identify another entity.
+    fn lookup_refs(&self, db: &Db, values: &Values) -> Result<Vec<UnlinkedRead>, Error> {
+        let mut reads = Vec::new();
+        for datum in values.0.iter().flatten() {
+            let items = datum.items().unwrap_or_default();
+            if let [Datum::Value(Value::Keyword(ident)), key] = &items[..]
+                && let Some(attribute) = db.schema().attribute_of(ident)
+            {
+                let anchor = identify::value(db, attribute, key)?.map(|key| vec![(attribute.id, key)]);
+                reads.push(UnlinkedRead { a: Some(attribute.id), anchors: anchor });
+            }
+        }
+        // The others are built from stored values.
+        for a in self.lookup_attributes(db.schema()).map(Some) {
+            if reads.iter().all(|read| read.a != a) {
+                reads.push(UnlinkedRead { a, anchors: None });
+            }
+        }
+        Ok(reads)
     }
 
     fn is_part(&self, part: Part, var: Option<VarId>) -> bool {
@@ -115,8 +135,9 @@ impl Flow {
                 Form::Pattern { terms, attribute } => {
                     add(Some(terms[0]), attribute.as_deref(), Some(terms[2]))
                 }
-                Form::Call { function, args, result, .. } => match function {
-                    Function::GetElse => add(Some(args[1]), named(&args[2]), result.vars().next()),
+                Form::Call { function, args, .. } => match function {
+                    // Its result is not a reference to follow, because it can be the default.
+                    Function::GetElse => add(Some(args[1]), named(&args[2]), None),
                     Function::Missing | Function::GetSome => {
                         args[2..].iter().for_each(|a| add(Some(args[1]), named(a), None));
                     }

@@ -1,0 +1,65 @@
+//! Tells apart the computations that the rows of a function's query make for the updates of its template.
+
+use annals_db::{Computation, Update};
+use annals_edn::Edn;
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+
+use crate::syntax::stored::body::TransactionTemplate;
+use crate::syntax::stored::updates::TemplateUpdate;
+
+/// The updates of each instance of the template, which is given as the `rows` that agree on the template's variables.
+pub(super) fn updates(
+    template: &TransactionTemplate,
+    rows: &[Vec<Edn>],
+    instances: &[&[Vec<Edn>]],
+) -> Vec<Update> {
+    let all = &template.updates;
+    if rows.len() < 2 && !(1..all.len()).any(|at| all[..at].iter().any(|other| can_merge(&all[at], other))) {
+        return Vec::new();
+    }
+    let mut updates = Vec::with_capacity(instances.len() * all.len());
+    for update in all {
+        let columns = distinguishing_columns(update, all, rows);
+        let mut numbers: FxHashMap<SmallVec<[&Edn; 2]>, usize> = FxHashMap::default();
+        for (number, instance) in instances.iter().enumerate() {
+            let row = *numbers.entry(columns.iter().map(|at| &instance[0][*at]).collect()).or_insert(number);
+            updates.push(Update {
+                form: (number * template.forms.len() + update.form) as u32,
+                attribute: update.attribute.clone(),
+                computation: Computation { variable: update.value, row },
+                is_repeated: !agree_on(instance, &columns),
+            });
+        }
+    }
+    updates.sort_by_key(|update| update.form);
+    updates
+}
+
+/// Whether two updates of one row can be about the same value.
+fn can_merge(x: &TemplateUpdate, y: &TemplateUpdate) -> bool {
+    x.value != y.value && x.attribute.as_ref().zip(y.attribute.as_ref()).is_none_or(|(x, y)| x == y)
+}
+
+/// Rows that agree on these columns make the same computation for `update`.
+fn distinguishing_columns(update: &TemplateUpdate, all: &[TemplateUpdate], rows: &[Vec<Edn>]) -> Vec<usize> {
+    let mut columns = update.sources.clone();
+    let has_one_holder = agree_on(rows, &update.holders);
+    // If a single argument or a constant determines the entity, the other ways to it are only conditions.
+    let is_determined = has_one_holder
+        && update.routes.iter().any(|route| route.starts_at_scalar && agree_on(rows, &route.columns));
+    if !is_determined {
+        columns.extend(update.routes.iter().flat_map(|route| &route.columns));
+    }
+    if has_one_holder && agree_on(rows, &columns) {
+        // It is not a counter if each row applies the same operand to another entity.
+        for other in update.counterparts.iter().map(|at| &all[*at]) {
+            columns.extend(other.holders.iter().chain(&other.sources));
+        }
+    }
+    columns
+}
+
+fn agree_on(rows: &[Vec<Edn>], columns: &[usize]) -> bool {
+    rows.windows(2).all(|pair| columns.iter().all(|at| pair[0][*at] == pair[1][*at]))
+}
