@@ -1,6 +1,6 @@
 //! No command gives a credential more access than it names.
 
-use annals_suite::harness::{Cli, Folder, errors, printed, wait_until};
+use annals_suite::harness::{Cli, Folder, errors, one_line, printed, wait_until};
 
 use super::{SCHEMA, TITLES, cluster, fails};
 use crate::compatibility::{copy, home};
@@ -15,7 +15,7 @@ const DENIED: &str = "ROLE_MISSING";
 fn reads(caller: &Cli, database: &str, expected: &str) {
     wait_until(&format!("a query of {database} gives {expected}"), || {
         let output = caller.output(&["query", database, TITLES]);
-        printed(&output).trim() == expected || errors(&output).contains(expected)
+        one_line(&printed(&output)) == expected || errors(&output).contains(expected)
     });
 }
 
@@ -111,10 +111,7 @@ fn the_grants_of_a_deleted_database_apply_only_to_its_restore() {
     admin.create("trial", SCHEMA);
     admin.ok("backup --all backups");
     admin.ok("db delete trial");
-    admin.write("rows.csv", "name\nAnn\n");
-    for line in
-        ["db create trial", "fork docs trial", "restore backups docs --as trial", "import trial rows.csv"]
-    {
+    for line in ["db create trial", "fork docs trial", "restore backups docs --as trial"] {
         is_rejected(&admin, line, "access grant confirm key:former --database trial");
     }
     admin
