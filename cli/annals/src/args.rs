@@ -52,7 +52,7 @@ pub use servers::{
 
 const LONG_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    "\nprotocol annals.v1\ncluster version 5\ndata directory format 6\nraft entry format 1\nsegment format 1",
+    "\nprotocol annals.v1\ncluster version 6\ndata directory format 7\nraft entry format 1\nsegment format 1",
     "\nresume token format 3"
 );
 

@@ -91,8 +91,8 @@ mod tests {
             ..Default::default()
         };
         let mut status = v1::StatusResponse {
-            members: vec![process("1", "a:1", true, 5)],
-            peers: vec![process("new", "p:1", true, 6)],
+            members: vec![process("1", "a:1", true, 6)],
+            peers: vec![process("new", "p:1", true, 7)],
             ..Default::default()
         };
         check_support(&status).unwrap();
@@ -100,7 +100,7 @@ mod tests {
         status.peers.extend([process("old", "", true, 1), process("unknown", "q:1", true, 0)]);
         assert_eq!(
             check_support(&status).unwrap_err().message(),
-            "cannot finalize cluster version 5: member 2 at b:1 supports only version 1; \
+            "cannot finalize cluster version 6: member 2 at b:1 supports only version 1; \
              member 3 at c:1 is unreachable; peer old supports only version 1"
         );
     }

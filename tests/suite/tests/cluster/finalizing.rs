@@ -57,7 +57,7 @@ async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
     let client = folder.client();
     let status = client.status().await.expect("the status");
     let supported = status.members.iter().chain(&status.peers).map(|process| process.supported_version);
-    assert_eq!((status.cluster_version, supported.collect()), (1, vec![5, 5]));
+    assert_eq!((status.cluster_version, supported.collect()), (1, vec![6, 6]));
     let error = create_key(&client, "early").await.expect_err("no rules yet");
     assert_eq!((error.code(), data_format(&folder)), (Code::ClusterVersion, Some(2)));
 
@@ -68,9 +68,9 @@ async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
 
     for changed in [true, false] {
         let finalized = client.finalize_upgrade().await.expect("every process supports it");
-        assert_eq!(finalized, v1::FinalizeUpgradeResponse { cluster_version: 5, changed });
+        assert_eq!(finalized, v1::FinalizeUpgradeResponse { cluster_version: 6, changed });
     }
-    wait_until("the directory is marked", || data_format(&folder) == Some(6));
+    wait_until("the directory is marked", || data_format(&folder) == Some(7));
     assert_eq!(declare().await, Ok(()));
     let kept = create_key(&client, "kept").await.expect("a key");
     let revoked = create_key(&client, "revoked").await.expect("a key");
@@ -148,7 +148,7 @@ async fn an_embedded_peer_of_some_databases_follows_the_rules() {
     let store = Store::open(&format!("file://{}/store", folder.path().display())).expect("the store");
     let peer = Peer::start(config, identity, annals_peer::roots::of(store)).expect("a peer");
     peer.ready().await.expect("it follows");
-    assert_eq!(peer.access().cluster_version(), 5);
+    assert_eq!(peer.access().cluster_version(), 6);
     assert!(peer.access().token_secret().is_some());
 
     folder.client().update_access(vec![Change::TokenSecret(vec![7; 32].into())]).await.expect("a rotation");
