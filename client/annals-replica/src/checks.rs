@@ -46,11 +46,11 @@ pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Valu
             db.schema().attribute(a).filter(|it| is_checked && it.cardinality == Cardinality::One)?;
         if let [Datom { v: Value::Ref(part), added: false, .. }] = *same
             && attribute.component
+            && body.datoms.iter().any(|datom| datom.e == part)
             && !has_facts_after(db, body, part)
         {
-            let is_known = body.datoms.iter().any(|datom| datom.e == part) && ids.name(part).is_none();
             let exists = vector(vec![keyword("db/patch"), forms::entity(part), forms::map(Vec::new())]);
-            return (is_known && has_facts_after(db, body, e)).then(|| vec![exists]);
+            return (ids.name(part).is_none() && has_facts_after(db, body, e)).then(|| vec![exists]);
         }
         let base =
             same.iter().find(|datom| !datom.added).map_or_else(nil, |old| value_to_wire(old.v.as_ref()));

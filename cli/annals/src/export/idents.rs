@@ -195,6 +195,10 @@ pub fn collect_names(form: &Edn, names: &mut BTreeSet<Keyword>) {
     let text = match &form.node {
         Node::Keyword(keyword) => keyword.as_str(),
         Node::Symbol(symbol) => symbol.as_str(),
+        // A subquery can be given as a string.
+        Node::Str(text) if text.contains(":find ") || text.contains(":find\n") => {
+            return annals_edn::read_one(text).iter().for_each(|query| collect_names(query, names));
+        }
         Node::Str(text) => text.strip_prefix(':').unwrap_or_default(),
         Node::List(items) | Node::Vector(items) | Node::Set(items) => {
             return items.iter().for_each(|item| collect_names(item, names));

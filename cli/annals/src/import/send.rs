@@ -506,7 +506,10 @@ fn hinted(error: Error, format: Format) -> Error {
 pub fn is_about_the_data(error: &Error) -> bool {
     let data = matches!(error.kind(), Kind::Incorrect | Kind::Conflict | Kind::Unsupported);
     let size = matches!(error.code(), Code::TransactionTooLarge | Code::MessageTooLarge);
-    (data || size) && !matches!(error.code(), Code::DbName | Code::Config) && !is_committed_otherwise(error)
+    let is_deleted = error.subcode() == Some(annals_edn::Subcode::EntityNotFound);
+    (data || size || is_deleted)
+        && !matches!(error.code(), Code::DbName | Code::Config)
+        && !is_committed_otherwise(error)
 }
 
 /// Whether the id belongs to a transaction with other data, and was not used up by a rejection.

@@ -34,8 +34,7 @@ impl Composite {
         if !is_new || schema.get(composite.ident.as_str()).is_some() {
             let message = "the attributes of the key columns already exist, and have no composite identity";
             return Err(Error::new(Code::InvalidArgument, message).hint(format!(
-                "transact [{declaration}], and assert {} again for existing entities so that they get the tuple",
-                composite.members[0]
+                "add {declaration} to the schema with 'annals schema apply', which computes it for existing entities"
             )));
         }
         let tuple = Attribute::simple(composite.ident.clone(), Type::Tuple(Vec::new()));

@@ -43,11 +43,9 @@ pub(super) fn check(
 ) -> Result<()> {
     let is_native =
         |fact: &ResolvedFact| places.paths().dialect_at(fact.place, caller.actor) == Dialect::Native;
-    let mut definitions = body.datoms.iter().filter(|datom| may_add_rule(db, datom));
-    let Some(definition) = definitions.find(|datom| places.about(datom.e, datom.a).iter().any(is_native))
-    else {
-        return Ok(());
-    };
+    let definitions = || body.datoms.iter().filter(|datom| may_add_rule(db, datom));
+    let native = definitions().find(|datom| places.about(datom.e, datom.a).iter().any(is_native));
+    let Some(definition) = native.or_else(|| definitions().next()) else { return Ok(()) };
     // A replica has only a part of the data.
     if db.is_replica() || checked == Some(body.t) {
         return Ok(());
@@ -55,7 +53,9 @@ pub(super) fn check(
     // A repetition after each cache miss would be quadratic.
     outside_attempt(|| {
         let after = db.fork().apply(body)?;
-        let rules = rules::added(db, &after)?;
+        let mut rules = rules::added(db, &after)?;
+        // Specs follow our rules in every dialect.
+        rules.retain(|rule| native.is_some() || rule.is_of_spec());
         if rules.is_empty() {
             return Ok(());
         }
@@ -117,8 +117,8 @@ impl Validation<'_> {
         let mut previous = None;
         self.visit(rule.scope, |e, v| {
             let is_repeated = previous.replace(e) == Some(e) && !matches!(rule.test, Test::Value(_));
-            // A rule for the annotations of transactions is about the writes that follow it.
-            if is_repeated || e.partition() == Partition::TX {
+            // A spec for the annotations of transactions is about the writes that follow it.
+            if is_repeated || (rule.is_of_spec() && e.partition() == Partition::TX) {
                 return Ok(());
             }
             let is_satisfied = match &rule.test {

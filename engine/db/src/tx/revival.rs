@@ -1,9 +1,10 @@
 //! Rejects assertions about a deleted entity, which would bring it back with only those facts
 //! (docs/design/writing.md#deleted-entities).
 //!
-//! An entity is deleted if it has lost its last fact, and every reference to it from before that. An excision makes it
-//! writable again. An id that never had facts is not deleted, even if it is allocated or referred to.
+//! An entity is deleted if it has lost its last fact, and has not been excised since. An id that never had facts is not
+//! deleted, even if it is allocated or referred to.
 
+use std::cell::OnceCell;
 use std::ops::Bound;
 
 use annals_edn::{Error, Subcode};
@@ -17,7 +18,6 @@ use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
 use crate::schema::bootstrap::attr;
-use crate::segment::attempt::outside_attempt;
 use crate::tx::ahead::check_each;
 use crate::tx::directives::Directives;
 use crate::tx::places::FactPlaces;
@@ -59,7 +59,12 @@ pub(super) fn check(
     // These lookups are not reads of a serializable transaction, whose commit repeats them.
     let db = &unrecorded(readable);
     let is_unused = named.len() >= MANY_ENTITIES && is_range_unused(db, &named)?;
-    if is_unused && !db.is_restricted() && !drops_history(db)? {
+    let known = OnceCell::new();
+    let drops_history = || match known.get() {
+        Some(drops) => Ok(*drops),
+        None => may_have_dropped_facts(db, T(db.basis().0 + 1)).map(|drops| *known.get_or_init(|| drops)),
+    };
+    if is_unused && !db.is_restricted() && !drops_history()? {
         return Ok(());
     }
     check_each(db, named, |e| {
@@ -67,8 +72,7 @@ pub(super) fn check(
             return Ok(());
         }
         // Under a read policy, deleted, hidden and unused ids must look alike.
-        let is_missing = if db.is_restricted() { !has_owner(db, e)? } else { was_deleted(db, e)? };
-        if is_missing {
+        if db.is_restricted() || was_deleted(db, e, drops_history()?)? {
             return Err(places.of_entity(db, not_found(db, e), e));
         }
         Ok(())
@@ -97,32 +101,16 @@ fn has_rows(db: &Db, range: &Range) -> Result<bool> {
     Ok(false)
 }
 
-fn has_owner(db: &Db, e: EntityId) -> Result<bool> {
-    let is_component = |a| db.schema().attribute(a).is_some_and(|attribute| attribute.component);
-    Ok(!db.referrers_through(e, is_component)?.is_empty())
-}
-
 /// Whether `e`, which has no facts, was deleted.
-fn was_deleted(db: &Db, e: EntityId) -> Result<bool> {
-    let indexed = last_indexed_retraction(db, e)?;
-    if indexed.is_none() && !(drops_history(db)? && db.has_logged_retraction(e)?) {
-        return Ok(false);
-    }
-    let is_excision = |a| matches!(a, attr::EXCISE | attr::EXCISE_PARTS);
-    let (excisions, references): (Vec<_>, Vec<_>) =
-        db.referrers(e)?.into_iter().partition(|(a, ..)| is_excision(*a));
-    let oldest_reference = references.iter().map(|(.., t)| *t).min();
-    let retracted = match (indexed, oldest_reference) {
-        (Some(t), _) => t,
-        // The log has accounted for the excisions up to the root.
-        (None, None) => db.base_t(),
-        (None, Some(referred)) => last_logged_retraction(db, e, referred)?.unwrap_or(referred),
+fn was_deleted(db: &Db, e: EntityId, drops_history: bool) -> Result<bool> {
+    let retracted = match last_indexed_retraction(db, e)? {
+        Some(t) => t,
+        // The log has accounted for the excisions up to the root, so only later ones count.
+        None if drops_history && db.has_logged_retraction(e)? => T(db.base_t().0 + 1),
+        None => return Ok(false),
     };
-    // A deletion retracts the references, so one that has survived shows that only attributes were retracted.
-    let is_still_referred_to = oldest_reference.is_some_and(|referred| referred < retracted);
-    let is_excised =
-        excisions.iter().any(|(.., t)| *t >= retracted && (indexed.is_some() || *t > db.base_t()));
-    Ok(!is_still_referred_to && !is_excised)
+    let excisions = db.referrers_through(e, |a| matches!(a, attr::EXCISE | attr::EXCISE_PARTS))?;
+    Ok(excisions.iter().all(|(.., excised)| *excised < retracted))
 }
 
 /// The t of the last retraction about `e` in the novelty or the history.
@@ -136,23 +124,6 @@ fn last_indexed_retraction(db: &Db, e: EntityId) -> Result<Option<T>> {
         last = batch.t[..batch.rows].iter().copied().map(T).chain(last).max();
     }
     Ok(last)
-}
-
-/// The same in the log of the root, from `first` on.
-fn last_logged_retraction(db: &Db, e: EntityId, first: T) -> Result<Option<T>> {
-    let mut last = None;
-    outside_attempt(|| {
-        db.visit_log(first, db.base_t(), |datom| {
-            if datom.e == e && !datom.added {
-                last = Some(datom.t);
-            }
-        })
-    })?;
-    Ok(last)
-}
-
-fn drops_history(db: &Db) -> Result<bool> {
-    may_have_dropped_facts(db, T(db.basis().0 + 1))
 }
 
 fn not_found(db: &Db, e: EntityId) -> Error {

@@ -11,11 +11,14 @@ use annals_edn::{Edn, Keyword, read_one};
 
 use super::file::DatedFile;
 use crate::export::constraints::{ALWAYS, CHECKED, PREDICATES, items};
+use crate::export::idents::MEMBERS;
 use crate::failure::Failure;
 
 const IDENT: &str = "db/ident";
 const CARDINALITY: &str = "db/cardinality";
 const COMPONENT: &str = "db/isComponent";
+/// Stands for the id of an attribute that is built in or created by its first use, which a history does not state.
+const UNDECLARED: i64 = -1;
 /// The attributes whose assertion can add a constraint, or change what one means.
 const CONSTRAINING: [&str; 7] =
     [IDENT, "db/unique", "db/fn", PREDICATES, ALWAYS, "db.entity/attrs", "db.entity/preds"];
@@ -33,6 +36,8 @@ pub struct Replay {
     references: HashMap<(i64, i64), HashSet<i64>>,
     /// The attributes that now have cardinality many.
     many: HashSet<i64>,
+    /// Whether a predicate, a spec or a composite has been defined.
+    has_constraints: bool,
 }
 
 /// An assertion or a retraction of a history.
@@ -119,6 +124,10 @@ impl Replay {
     fn follow_schema(&mut self, facts: &[Fact<'_>], operations: &mut String) {
         let assertions = || facts.iter().filter(|fact| fact.added);
         for fact in assertions() {
+            self.has_constraints |= [PREDICATES, ALWAYS, MEMBERS].iter().any(|name| fact.is(name));
+            if let Some(name) = fact.attribute.as_keyword().filter(|name| !self.holders.contains_key(*name)) {
+                self.holders.insert(name.clone(), UNDECLARED);
+            }
             if let Some(name) = fact.value.as_keyword().filter(|_| fact.is(IDENT)) {
                 let former_holder = self.holders.insert(name.clone(), fact.e);
                 if former_holder.is_some_and(|holder| holder != fact.e) {
@@ -130,7 +139,7 @@ impl Replay {
                 self.many.remove(&fact.e);
             }
         }
-        if assertions().any(|fact| CONSTRAINING.iter().any(|name| fact.is(name))) {
+        if self.has_constraints && assertions().any(|fact| CONSTRAINING.iter().any(|name| fact.is(name))) {
             operations.push_str(CHECKED);
         }
     }

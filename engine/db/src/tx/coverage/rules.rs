@@ -43,6 +43,12 @@ pub(super) enum Test {
     Entity(Symbol),
 }
 
+impl Rule {
+    pub(super) fn is_of_spec(&self) -> bool {
+        !matches!(self.test, Test::HasTuple(_) | Test::Value(_))
+    }
+}
+
 /// The rules of `after` that `before` does not have, or whose functions have changed.
 ///
 /// # Errors

@@ -75,7 +75,9 @@ impl Deletions {
         let ownership = self.ownership(db.schema(), &resolved.facts, &replacements);
         let mut level = Vec::new();
         for cause in replacements {
-            if resolved.paths.dialect_at(cause.place, caller.actor) == Dialect::Native {
+            // Only Annals has patches, so they have no other result to be compatible with.
+            let is_patch = self.patches.contains(&cause.place);
+            if is_patch || resolved.paths.dialect_at(cause.place, caller.actor) == Dialect::Native {
                 level.push(Candidate { link: cause.link, cause });
             }
         }

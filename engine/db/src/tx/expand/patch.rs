@@ -64,10 +64,10 @@ impl Expander<'_> {
             None => {}
         }
         let outer = self.about(attribute.id);
+        if attribute.component {
+            self.deletions.note_patch(self.here.place);
+        }
         if value.is_nil() || attribute.cardinality == Cardinality::Many {
-            if attribute.component {
-                self.deletions.note_patch(self.here.place);
-            }
             self.note_read(e, attribute.id);
             for (old, _) in self.db.values(e, attribute.id)? {
                 self.push(Subject::Id(e), attribute, Object::Value(old), false)?;

@@ -57,8 +57,10 @@ async fn an_id_without_a_deletion_is_writable() {
         shop.commit("[{:db/id 700 :order/visits 1} {:order/next 700} {:db/id 800 :order/visits 1}]").await;
         shop.commit("[[:db/retract 700 :order/visits] [:db/retract 800 :order/visits]]").await;
         shop.index().await;
-        // Reserved, unused, only a target, and emptied but still a target.
-        for e in [reserved, 500, 600, 700] {
+        // An entity without facts is deleted, even if a reference to it remains.
+        shop.rejects("[{:db/id 700 :order/total 1}]", NOT_FOUND).await;
+        // Reserved, unused, and only a target.
+        for e in [reserved, 500, 600] {
             shop.commit(&format!("[{{:db/id {e} :order/total 1}}]")).await;
         }
         let many = |ids: std::ops::Range<u64>| {

@@ -111,7 +111,9 @@ fn give_names(life: &mut Life<'_>, names: &[(Attr, &str)]) -> Option<()> {
 fn install(life: &mut Life<'_>, name: String, kind: Kind) -> Option<()> {
     let mut schema = Schema::clone(&life.model.schema());
     let a = schema.add(name, kind);
-    alter_names(life, &schema.declaration(a), schema)
+    // The model covers the composites that older rows do not have, which earlier releases have left behind.
+    let forms = format!("{} [:db/checked \"annals.tx\"]", schema.declaration(a));
+    alter_names(life, &forms, schema)
 }
 
 /// A name that a function or the spec mentions cannot pass to another attribute.
