@@ -310,7 +310,7 @@ def test_lost_quorum(cluster: DisposableCluster, shop: Application) -> None:
     cluster.annals("access key create till --role reader --database shop")
     shop.check()
     before, rules = volumes(cluster), cluster.annals("access export")
-    assert "saved the access rules" in cluster.run(clone)
+    assert "shop up to t" in cluster.run(clone)
     cluster.run(restore)
     cluster.settle()
     assert not set(before) & set(volumes(cluster)) and cluster.annals("access export") == rules

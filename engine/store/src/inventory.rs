@@ -80,7 +80,7 @@ impl Store {
     /// If the backend fails.
     pub fn verify_names(&self) -> Result<Vec<Error>> {
         let mut flaws = Vec::from_iter(self.backend.text(LISTING)?.and_then(|text| listed(&text).err()));
-        for checked in [self.refuse_losses(), self.verify_manifest()] {
+        for checked in [self.refuse_losses(), self.manifest().map(drop)] {
             match checked {
                 Err(error) if error.code() == Code::DataLoss => flaws.push(error),
                 checked => checked?,

@@ -56,8 +56,8 @@ pub struct RestoreArguments {
     /// Restore every database that was not deleted, and the access rules if the cluster has none; can be repeated
     #[arg(long, conflicts_with_all = ["database", "name", "t"])]
     pub all: bool,
-    /// With --all, the access rules: a file from 'annals access export', 'none', or 'backup' for those of the backup even if outdated
-    #[arg(long, value_name = "RULES", conflicts_with = "database")]
+    /// 'none' to apply and check no access rules; with --all also a file from 'annals access export', or 'backup' for its own even if outdated
+    #[arg(long, value_name = "RULES")]
     pub access: Option<PathBuf>,
     /// The name of the restored database [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use annals_client::{Code, Error};
 use annals_db::segment::Hash;
@@ -23,6 +24,8 @@ pub(super) struct Inventory {
     pub cluster: Option<String>,
     pub freshness: Freshness,
     pub databases: Vec<InventoryDatabase>,
+    /// Whether the t of each database is its last one, and not only one that it has reached.
+    pub has_last_t: bool,
     pub rules: Option<RecordedRules>,
     /// False if the source has data that is newer than `rules`.
     pub rules_are_current: bool,
@@ -42,7 +45,6 @@ pub(super) enum Freshness {
 /// A database of a source.
 pub(super) struct InventoryDatabase {
     pub incarnation: Incarnation,
-    /// Its t is one that the source has, or is due to have, but not necessarily the last.
     pub record: DatabaseRecord,
     /// A root, if the source knows one without reading its store.
     pub root: Option<Hash>,
@@ -57,9 +59,9 @@ pub fn cluster_identity(rules: &v1::AccessRules) -> Option<String> {
 
 /// The rules in the form in which a backup stores them.
 pub fn recorded(rules: v1::AccessRules) -> RecordedRules {
-    let revision = rules.revision;
+    let (revision, cluster_version) = (rules.revision, rules.cluster_version);
     let export = serde_json::from_str(&access::to_json(rules)).expect("an export is JSON");
-    RecordedRules { revision, export }
+    RecordedRules { revision, cluster_version, export }
 }
 
 impl Inventory {
@@ -119,20 +121,21 @@ impl Inventory {
         Ok(Inventory {
             freshness: manifest.as_of_ms.map_or(Freshness::Partial, Freshness::AsOf),
             databases: databases.collect(),
+            has_last_t: false,
             rules: manifest.rules().cloned(),
             rules_are_current: manifest.rules_are_current,
             cluster: manifest.cluster,
         })
     }
 
-    /// A standalone store has no rules, and only its location identifies it.
+    /// A standalone store has no rules, and no identity other than its location and, in a directory, its age.
     fn of_standalone(store: &Store, url: &str) -> Result<Inventory, Error> {
         let all = store.list()?;
         // An unreadable log does not reveal which database it has.
         let is_intact = all.iter().all(|database| database.unreadable.is_empty());
         let freshness = if is_intact { Freshness::Live } else { Freshness::Partial };
         let mut inventory = Inventory::with_rules(v1::AccessRules::default(), freshness);
-        inventory.cluster = Some(Hash::of(url.trim_end_matches('/').as_bytes()).to_hex()[..32].to_owned());
+        inventory.cluster = Some(standalone_identity(url));
         for database in &all {
             let Some(newest) = database.last() else { continue };
             let t = store.last_t(database.incarnation, newest.t)?;
@@ -143,7 +146,14 @@ impl Inventory {
 
     fn with_rules(rules: v1::AccessRules, freshness: Freshness) -> Inventory {
         let (cluster, rules) = (cluster_identity(&rules), Some(recorded(rules)));
-        Inventory { cluster, freshness, databases: Vec::new(), rules, rules_are_current: true }
+        Inventory {
+            cluster,
+            freshness,
+            databases: Vec::new(),
+            has_last_t: true,
+            rules,
+            rules_are_current: true,
+        }
     }
 
     fn add(&mut self, incarnation: Incarnation, name: &str, t: u64, root: Option<Hash>) {
@@ -171,6 +181,14 @@ impl Inventory {
         }
         Ok(origins)
     }
+}
+
+/// Two hosts can have stores at the same path, so the time at which the file `format` was written counts too.
+fn standalone_identity(url: &str) -> String {
+    let format = annals_store::directory(url).and_then(|dir| std::fs::metadata(dir.join("format")).ok());
+    let written = format.and_then(|file| file.modified().ok()?.duration_since(SystemTime::UNIX_EPOCH).ok());
+    let identity = format!("{} {}", url.trim_end_matches('/'), written.unwrap_or_default().as_nanos());
+    Hash::of(identity.as_bytes()).to_hex()[..32].to_owned()
 }
 
 /// The [origin] of each database in `store`. Blocks.

@@ -62,6 +62,8 @@ pub enum DatabaseState {
 pub struct RecordedRules {
     /// The position of their latest change in the cluster's log.
     pub revision: u64,
+    /// The version of the cluster, which determines the fields of `export`.
+    pub cluster_version: u32,
     /// In the format of `annals access export`.
     pub export: serde_json::Value,
 }
@@ -153,7 +155,8 @@ impl Manifest {
         self.databases.iter().filter_map(|(id, record)| Some((parse_incarnation(id)?, record)))
     }
 
-    fn current(&self) -> impl Iterator<Item = (Incarnation, &DatabaseRecord)> {
+    /// The databases that a restore of all includes.
+    pub(super) fn current(&self) -> impl Iterator<Item = (Incarnation, &DatabaseRecord)> {
         self.records().filter(|(_, record)| record.state == DatabaseState::Current)
     }
 }
@@ -161,6 +164,15 @@ impl Manifest {
 /// Parses a key of [`Manifest::databases`].
 pub(super) fn parse_incarnation(hex: &str) -> Option<Incarnation> {
     u128::from_str_radix(hex, 16).ok().map(Incarnation)
+}
+
+/// Fails with `BACKUP_INCOMPLETE` if `store` is a backup whose first copy has ended before it recorded anything.
+pub fn expect_begun(store: &Store) -> Result<(), Error> {
+    if store.lists_manifest()? != Some(false) || store.manifest()?.is_some() || !store.databases()?.is_empty()
+    {
+        return Ok(());
+    }
+    Err(unfinished_error("it has no database"))
 }
 
 /// Fails with `BACKUP_INCOMPLETE` unless `unfinished` is empty.
@@ -176,7 +188,10 @@ pub fn expect_finished(unfinished: &[Unfinished]) -> Result<(), Error> {
     if unfinished.len() > MAX_NAMED {
         list.push(format!("and {} more", unfinished.len() - MAX_NAMED));
     }
-    let message = format!("the backup is unfinished: {}", list.join(", "));
-    Err(Error::of_subcode(Subcode::BackupIncomplete, message)
-        .hint("the command that wrote it has failed or is still running; run that command again"))
+    Err(unfinished_error(&list.join(", ")))
+}
+
+fn unfinished_error(evidence: &str) -> Error {
+    Error::of_subcode(Subcode::BackupIncomplete, format!("the backup is unfinished: {evidence}"))
+        .hint("the command that wrote it has failed or is still running; run that command again")
 }

@@ -11,6 +11,7 @@ use annals_store::{Listed, Location, Store};
 
 use super::inventory::{Freshness, Inventory, InventoryDatabase, stored_origins};
 use super::manifest::{DatabaseRecord, DatabaseState, Manifest, parse_incarnation};
+use super::restore_rules::missing_restrictions;
 use super::source::Source;
 use super::{blocking, location};
 use crate::point::now_ms;
@@ -83,6 +84,9 @@ impl Recorder {
         let mut manifest = self.manifest.clone();
         manifest.identify(&mut inventory);
         let is_newer = self.is_newer(&manifest, &inventory)?;
+        if plan.is_of_all {
+            self.expect_successor(&manifest, &inventory)?;
+        }
         manifest.add_databases(&inventory, plan, &self.stored, is_newer);
         if is_newer {
             manifest.mark_absent(&inventory, plan, &self.stored);
@@ -124,6 +128,33 @@ impl Recorder {
         ))
     }
 
+    /// Fails if a cluster would take over the copy of all databases without all of them and their restrictions. A restore
+    /// would then omit databases, or expose them.
+    fn expect_successor(&self, manifest: &Manifest, inventory: &Inventory) -> Result<(), Error> {
+        let (Some(ours), Some(theirs), Some(cluster)) =
+            (manifest.rules(), &inventory.rules, &inventory.cluster)
+        else {
+            return Ok(());
+        };
+        if manifest.rules.contains_key(cluster) {
+            return Ok(());
+        }
+        let names: HashSet<&str> = inventory.databases.iter().map(|it| it.record.name.as_str()).collect();
+        let absent =
+            manifest.current().find(|(_, record)| record.t > 0 && !names.contains(record.name.as_str()));
+        let missing = match absent {
+            Some((_, record)) => format!("its database '{}'", record.name),
+            None if missing_restrictions(&ours.export, &theirs.export) > 0 => {
+                "some of its access rules".to_owned()
+            }
+            None => return Ok(()),
+        };
+        let message =
+            format!("{} has the backup of another cluster, and this one is missing {missing}", self.location);
+        Err(Error::new(Code::Config, message)
+            .hint("use a new location, or first finish 'annals restore --all'"))
+    }
+
     /// Whether the source knows at least as much as `manifest`. Fails if a running cluster has lost changes of its rules.
     fn is_newer(&self, manifest: &Manifest, inventory: &Inventory) -> Result<bool, Error> {
         let recorded = inventory.cluster.as_ref().and_then(|cluster| manifest.rules.get(cluster));
@@ -135,6 +166,7 @@ impl Recorder {
                 .get(&database.incarnation.to_hex())
                 .is_some_and(|ours| database.record.t < ours.t)
         };
+        let is_behind = inventory.has_last_t && inventory.databases.iter().any(is_behind);
         match inventory.freshness {
             Freshness::Live if has_older_rules => {
                 let message =
@@ -144,9 +176,9 @@ impl Recorder {
                 ))
             }
             // The copy of that database reports the rollback.
-            Freshness::Live => Ok(!inventory.databases.iter().any(is_behind)),
+            Freshness::Live => Ok(!is_behind),
             Freshness::AsOf(time) => {
-                Ok(!has_older_rules && manifest.as_of_ms.is_none_or(|ours| ours <= time))
+                Ok(!has_older_rules && !is_behind && manifest.as_of_ms.is_none_or(|ours| ours <= time))
             }
             Freshness::Partial => Ok(false),
         }
@@ -221,10 +253,14 @@ impl Manifest {
             let unknown = DatabaseRecord { name, cluster: None, state: DatabaseState::Current, t: 0 };
             self.databases.entry(incarnation.to_hex()).or_insert(unknown);
         }
+        // A database stands in for its successor until that is copied.
+        let unrecorded =
+            inventory.databases.iter().filter(|it| !self.databases.contains_key(&it.incarnation.to_hex()));
+        let unrecorded: HashSet<&String> = unrecorded.map(|it| &it.record.name).collect();
         for (id, record) in &mut self.databases {
             let created = parse_incarnation(id).and_then(Incarnation::created);
             let is_later = matches!(inventory.freshness, Freshness::AsOf(time) if created > Some(time));
-            if present.contains(id) || is_later {
+            if present.contains(id) || is_later || unrecorded.contains(&record.name) {
                 continue;
             }
             if record.cluster.is_some() && record.cluster == inventory.cluster {

@@ -15,6 +15,9 @@ use super::inventory::{cluster_identity, recorded};
 use super::manifest::{Manifest, RecordedRules};
 use crate::commands::access;
 
+/// The first cluster version whose grants record their deleted databases.
+const DELETED_GRANTS_VERSION: u32 = 6;
+
 /// What to do before any database is restored.
 #[derive(Debug, PartialEq)]
 pub enum RulesAction {
@@ -63,24 +66,62 @@ pub fn decide(wanted: &Value, current: v1::AccessRules, has_databases: bool) -> 
     if is_interrupted {
         return Ok(RulesAction::Apply);
     }
-    let restrictions = missing.iter().filter(|(list, entry)| !only_permits(list, entry)).count();
-    if restrictions == 0 {
-        return Ok(RulesAction::Keep { missing: missing.len() });
-    }
-    let message = format!(
-        "the cluster has other access rules, without {} from those of the backup",
-        counted(restrictions, "restriction")
-    );
-    Err(Error::of_subcode(Subcode::AccessWidened, message).hint(
-        "restore into a cluster without rules, or add them with 'annals access import'; \
-         to restore under the cluster's own rules, use --access none",
-    ))
+    let hint = "restore into a cluster without rules, or add them first (docs/backup.md#access-rules); \
+                to restore under the cluster's own rules, use --access none";
+    expect_restrictions(wanted, &current, hint).map(|()| RulesAction::Keep { missing: missing.len() })
 }
 
-/// Whether an entry can only add rights. A certificate has rights of its own, which a grant may replace.
-fn only_permits(list: &str, entry: &Value) -> bool {
-    let is_for_bearer = entry["principal"].as_str().is_some_and(|principal| !principal.starts_with("cert:"));
-    list == "keys" || (list == "grants" && is_for_bearer)
+/// Fails if a database of the backup would lose a restriction in the cluster that has the rules `current`.
+pub fn check_single(manifest: &Manifest, current: v1::AccessRules) -> Result<(), Error> {
+    let Some(rules) = manifest.rules().filter(|_| !is_source(manifest, &current)) else { return Ok(()) };
+    let hint = "'annals restore --all' also restores the rules; to restore under the cluster's own, use --access none";
+    expect_restrictions(&rules.export, &recorded(current).export, hint)
+}
+
+fn expect_restrictions(wanted: &Value, current: &Value, hint: &str) -> Result<(), Error> {
+    let count = missing_restrictions(wanted, current);
+    if count == 0 {
+        return Ok(());
+    }
+    let message =
+        format!("the cluster is missing {} of the backup's access rules", counted(count, "restriction"));
+    Err(Error::of_subcode(Subcode::AccessWidened, message).hint(hint))
+}
+
+/// The number of entries of the export `wanted` without which the export `current` may give more access.
+pub(super) fn missing_restrictions(wanted: &Value, current: &Value) -> usize {
+    let grants = entries(current).filter(|(list, _)| *list == "grants");
+    let granted: HashSet<&str> = grants.filter_map(|(_, grant)| grant["principal"].as_str()).collect();
+    let has_jwt_grant = granted.iter().any(|principal| principal.starts_with("jwt:"));
+    let restricts = |(list, entry): &&(&str, &Value)| match (*list, entry["principal"].as_str()) {
+        ("keys", _) => false,
+        // A certificate has rights of its own. Other principals have none, so a policy matters only next to a grant.
+        ("grants", Some(principal)) if !principal.starts_with("cert:") => {
+            let has_grant = granted.contains(principal) || (principal.starts_with("jwt:") && has_jwt_grant);
+            has_grant && !entry["policy"].is_null()
+        }
+        _ => true,
+    };
+    difference(wanted, current).iter().filter(restricts).count()
+}
+
+/// The export of `rules` for a cluster of version `target`. If their own cluster did not record which databases of its
+/// grants were deleted, this does, so that those grants do not open the next database of that name.
+pub fn export_for(rules: &RecordedRules, manifest: &Manifest, target: u32) -> Value {
+    let mut export = rules.export.clone();
+    if rules.cluster_version >= DELETED_GRANTS_VERSION || target < DELETED_GRANTS_VERSION {
+        return export;
+    }
+    let current: HashSet<&str> = manifest.current().map(|(_, record)| record.name.as_str()).collect();
+    for grant in export["grants"].as_array_mut().into_iter().flatten() {
+        let names = grant["databases"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let deleted = names.filter(|name| !name.ends_with('*') && !current.contains(name));
+        let deleted = Vec::from_iter(deleted.map(|name| json!({"name": name, "incarnation": ""})));
+        if !deleted.is_empty() {
+            grant["deleted_databases"] = Value::Array(deleted);
+        }
+    }
+    export
 }
 
 /// The entries of the export `first` that `second` does not have, each with the name of its list.
@@ -120,6 +161,15 @@ mod tests {
             revoked_ms: 1,
         };
         v1::AccessRules { revoked_certificates: (1..=count).map(revoked).collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_missing_policy_is_a_restriction_if_another_grant_would_apply() {
+        let grant =
+            |principal, policy: Value| json!({"grants": [{"principal": principal, "policy": policy}]});
+        let wanted = grant("jwt:*", json!({"read": "(doc/read? ?e)"}));
+        assert_eq!(missing_restrictions(&wanted, &grant("jwt:ann", Value::Null)), 1);
+        assert_eq!(missing_restrictions(&wanted, &grant("key:app", Value::Null)), 0);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use annals_db::segment::Hash;
 use annals_store::{Location, Store};
 
 use super::history::isolating_failures;
-use super::manifest::{Manifest, expect_finished};
+use super::manifest::{Manifest, expect_begun, expect_finished};
 use super::progress::Reporter;
 use super::source::{Source, broken_tails};
 use super::{blocking, location, standalone};
@@ -44,7 +44,10 @@ pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verificatio
         result.problems.extend(covered.map(|file| format!("{file} is corrupt, but other files cover it")));
         result.read_roots(&store)?;
         match Manifest::read(&store) {
-            Ok(manifest) => result.unfinished = expect_finished(&manifest.unfinished(&store)?).err(),
+            Ok(manifest) => {
+                let unfinished = manifest.unfinished(&store)?;
+                result.unfinished = expect_begun(&store).and_then(|()| expect_finished(&unfinished)).err();
+            }
             // That is one of the problems.
             Err(error) if error.code() == Code::DataLoss => {}
             Err(error) => return Err(error),

@@ -16,9 +16,13 @@ impl Store {
     /// The content of the manifest, if there is one.
     ///
     /// # Errors
-    /// `DATA_LOSS` if it is corrupt; backend errors.
+    /// `DATA_LOSS` if it is corrupt, or is listed and missing; backend errors.
     pub fn manifest(&self) -> Result<Option<String>> {
-        let Some(text) = self.backend.text(MANIFEST)? else { return Ok(None) };
+        // The listing is read first, because it is written last.
+        let is_listed = self.lists_manifest()? == Some(true);
+        let Some(text) = self.backend.text(MANIFEST)? else {
+            return if is_listed { Err(unreadable("missing")) } else { Ok(None) };
+        };
         match text.strip_prefix(HASH_LINE).and_then(|rest| rest.split_once('\n')) {
             Some((hash, content)) if hash == Hash::of(content.as_bytes()).to_hex() => {
                 Ok(Some(content.to_owned()))
@@ -44,12 +48,6 @@ impl Store {
     pub fn lists_manifest(&self) -> Result<Option<bool>> {
         Ok(self.backend.text(LISTING)?.as_deref().and_then(names_manifest))
     }
-
-    /// Fails with `DATA_LOSS` if the manifest is corrupt, or is listed and missing.
-    pub(crate) fn verify_manifest(&self) -> Result<()> {
-        let is_listed = self.lists_manifest()? == Some(true);
-        if self.manifest()?.is_none() && is_listed { Err(unreadable("missing")) } else { Ok(()) }
-    }
 }
 
 /// Whether `listing` names the manifest; `None` if it is corrupt.
@@ -59,7 +57,7 @@ pub(crate) fn names_manifest(listing: &str) -> Option<bool> {
 
 fn unreadable(state: &str) -> Error {
     Error::new(Code::DataLoss, format!("{MANIFEST} is {state}")).hint(
-        "try again, or put the file back; otherwise delete it, and repeat the command that wrote the backup",
+        "try again, or put the file back; otherwise delete it and 'listing', and repeat the command that wrote the backup",
     )
 }
 

@@ -13,7 +13,7 @@ use indicatif::HumanBytes;
 use super::{line_around_progress, open_cluster, reporter, selected_store, warn_of_cluster_store};
 use crate::args::RestoreArguments;
 use crate::backup::copy::is_empty_or_deleted;
-use crate::backup::manifest::{DatabaseState, Manifest, expect_finished};
+use crate::backup::manifest::{DatabaseState, Manifest, expect_begun, expect_finished};
 use crate::backup::restore::{self, Restored};
 use crate::backup::restore_all::{Restoration, Target};
 use crate::backup::restore_rules::{self, RulesAction};
@@ -37,6 +37,10 @@ pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: Resto
     let Some(database) = arguments.database else {
         return restore_all(profile, to, &store, arguments.access.as_deref()).await;
     };
+    if arguments.access.as_deref().is_some_and(|rules| rules != Path::new(NO_RULES)) {
+        let error = Error::new(Code::Config, "a restore of one database changes no access rules");
+        return Err(error.hint("use --access none, or restore with --all").into());
+    }
     let database = match (restore::find(&store, &database), check_finished(&store, &database)) {
         (Err(error), Err(unfinished)) if error.code() == Code::DbNotFound => return Err(unfinished.into()),
         (Ok(found), Err(unfinished)) if arguments.t.is_none() => {
@@ -48,10 +52,26 @@ pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: Resto
     let (name, t) = (arguments.name.unwrap_or_else(|| database.name.clone()), arguments.t.map(T));
     let restored = match to.map(location::destination).transpose()? {
         Some(to) => standalone::restore(&to, store, database, &name, t, &reporter()).await?,
-        None => restore::run(&connect(profile)?, store, database, &name, t, &reporter()).await?,
+        None => {
+            let client = connect(profile)?;
+            if arguments.access.is_none() {
+                check_restrictions(&client, &store).await?;
+            }
+            restore::run(&client, store, database, &name, t, &reporter()).await?
+        }
     };
     line(restored_line(&name, &restored))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Fails if the backup has access rules, and the cluster would give more access to its data.
+async fn check_restrictions(client: &Client, store: &Store) -> Result<(), Error> {
+    let store = store.clone();
+    let manifest = blocking(move || Manifest::read(&store)).await?;
+    match manifest.rules() {
+        Some(_) => restore_rules::check_single(&manifest, client.list_access().await?),
+        None => Ok(()),
+    }
 }
 
 /// Fails unless the latest copy of the database `name` is known to be finished.
@@ -68,6 +88,7 @@ async fn restore_all(
 ) -> Outcome {
     let checked = store.clone();
     let (manifest, unfinished) = blocking(move || {
+        expect_begun(&checked)?;
         let manifest = Manifest::read(&checked)?;
         manifest.unfinished(&checked).map(|unfinished| (manifest, unfinished))
     })
@@ -144,7 +165,8 @@ async fn settle_rules(
         }
         _ => {
             let rules = restore_rules::of_backup(manifest, argument.is_some())?;
-            ("the backup".to_owned(), rules.export.to_string().into_bytes())
+            let export = restore_rules::export_for(rules, manifest, current.cluster_version);
+            ("the backup".to_owned(), export.to_string().into_bytes())
         }
     };
     let wanted = parse(bytes.clone()).map_err(|error| prefixed(&name, &error))?;

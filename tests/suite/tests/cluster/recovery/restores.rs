@@ -121,6 +121,24 @@ fn a_database_that_was_restored_from_a_later_state_is_not_reported_as_restored()
 }
 
 #[test]
+fn a_standalone_store_is_not_identified_by_its_path_alone() {
+    let folder = Folder::empty();
+    let store = folder.store("data");
+    store.create("shop", "[{:db/doc \"first\"}]");
+    store.ok("backup shop backup");
+    store.ok("db delete shop");
+    store.create("shop", "[{:db/doc \"recreated\"}]");
+    store.ok("backup shop backup");
+    fs::rename(folder.file("data"), folder.file("moved")).expect("a move");
+    store.create("shop", "[{:db/doc \"of another host\"}]");
+    store.fails("backup shop backup", "another cluster or store");
+    folder.store("moved").ok("backup shop backup");
+
+    fs::remove_file(folder.path().join("backup").join(MANIFEST)).expect("a manifest");
+    folder.store("moved").fails("backup shop backup", "DATA_LOSS");
+}
+
+#[test]
 fn a_location_accepts_only_its_cluster_and_those_restored_from_it() {
     let (old, staging) = (production(), Folder::serving(&[]));
     let (backup, older) = (old.file("backup"), old.file("older"));
@@ -135,11 +153,16 @@ fn a_location_accepts_only_its_cluster_and_those_restored_from_it() {
         }
     }
     staging.ok("db delete shop");
-    staging.ok(&["restore", &backup, "shop"]);
+    staging.fails(&["restore", &backup, "shop"], "ACCESS_WIDENED");
+    staging.ok(&["restore", &backup, "shop", "--access", "none"]);
+    staging.fails(&["backup", "--all", &backup], "missing its database 'closed'");
+    staging.ok(&["restore", &backup, "closed", "--access", "none"]);
+    staging.fails(&["backup", "--all", &backup], "missing some of its access rules");
+    staging.ok("access cert revoke abc123 --force");
     for location in [&backup, &older] {
         staging.ok(&["backup", "--all", location]);
         staging.ok(&["backup", "prune", location, "--keep", "1"]);
-        assert_eq!(files(Path::new(location).join("roots")).len(), 3, "production keeps its idle databases");
+        assert_eq!(files(Path::new(location).join("roots")).len(), 4, "production keeps its idle databases");
     }
     // The cluster is recognized without any of its former databases.
     old.ok("db delete closed");
@@ -164,6 +187,12 @@ fn an_unfinished_copy_is_reported_until_it_is_repeated() {
     assert_eq!(new.ok("db list"), "shop\n");
     old.fails("clone copy second", "BACKUP_INCOMPLETE");
     old.fails("verify second", "BACKUP_INCOMPLETE");
+
+    // A copy can also end before it has recorded anything.
+    fs::create_dir(old.file("begun")).expect("a directory");
+    old.write("begun/format", old.read("copy/format"));
+    old.write("begun/listing", format!("blake3 {}\n", annals_db::segment::Hash::of(b"")));
+    old.fails("verify begun", "BACKUP_INCOMPLETE");
 
     old.ok("clone backup copy");
     new.ok(&["verify", &copy]);
