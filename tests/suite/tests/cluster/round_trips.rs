@@ -222,8 +222,8 @@ const RENAMED: &str = r#"
  {:db/ident :d/c :db/valueType :db.type/boolean :db/cardinality :db.cardinality/one}
  {:db/ident :d/state :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]
 [{:db/ident :d/key :db/valueType :db.type/tuple :db/tupleAttrs [:d/tenant :d/a :d/c]
-  :db/cardinality :db.cardinality/one :db/unique :db.unique/value}
- {:db/ident :state/open :d/tenant "all"}]
+  :db/cardinality :db.cardinality/one :db/unique :db.unique/value}]
+[{:db/ident :state/open :d/tenant "all"}]
 [{:db/ident :f/filled? :db/fn {:params [?v] :where [[(!= ?v "")]]}}
  {:db/ident :f/open? :db/fn {:params [?e] :where [[?e :d/tenant ?t] [(f/filled? ?t)] [?e :d/state :state/open]]}}
  {:db/ident :d/spec :db.entity/attrs [:d/tenant]}
