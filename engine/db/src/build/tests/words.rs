@@ -66,6 +66,7 @@ fn random_transaction(db: &Db, random: &mut Random) -> String {
     for _ in 0..=random.below(12) {
         let (e, text) = (entity(random.below(30)), random.text());
         let held = db.values(EntityId(e), attribute(db, "t/many")).unwrap();
+        forms.push(format!("[:db/revive {e}]"));
         match (seen.insert(e), random.below(5), held.first()) {
             (false, ..) => {}
             (_, 0, Some((Value::String(old), _))) => {

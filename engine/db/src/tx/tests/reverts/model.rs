@@ -129,7 +129,7 @@ fn random_form(seed: &mut u64, state: &State) -> String {
     let [kind, e, x] = [13, 4, 3].map(|n| split_mix::next(seed) % n + 1);
     let phones = Vec::from_iter(state.iter().filter(|fact| fact.1 == ":p/number").map(|fact| fact.0));
     let phone = phones.get(x as usize % phones.len().max(1)).unwrap_or(&9);
-    match kind {
+    let form = match kind {
         1 | 2 => format!("[:db/add {e} :p/age {x}]"),
         3 => format!("[:db/add {e} :p/name \"{x}\"]"),
         4 => format!("[:db/add {e} :p/nick :n{x}]"),
@@ -142,7 +142,9 @@ fn random_form(seed: &mut u64, state: &State) -> String {
         11 => format!("[:db/retract {e} {}]", [":p/friend", ":p/phones", ":p/name"][x as usize - 1]),
         12 => format!("[:db/retractEntity {e}]"),
         _ => format!("[:db/add \"annals.tx\" :p/age {x}]"),
-    }
+    };
+    // A revert must also cope with entities that were deleted and written again.
+    format!("[:db/revive {e}] [:db/revive {phone}] {form}")
 }
 
 /// Compares one revert with the model, and returns its outcome.
@@ -174,7 +176,9 @@ fn check_revert(
         // Constraints and the write policy treat it like the same changes, written out.
         let forms =
             added.iter().map(|fact| ("retract", fact)).chain(removed.iter().map(|fact| ("add", fact)));
-        let forms = String::from_iter(forms.map(|(op, (e, a, v))| format!("[:db/{op} {e} {a} {v}]")));
+        let forms = String::from_iter(
+            forms.map(|(op, (e, a, v))| format!("[:db/revive {e}] [:db/{op} {e} {a} {v}]")),
+        );
         decide(world, &format!("[{forms}]"))?;
         Ok(&(&model.states[model.states.len() - 1] - &added) | &removed)
     });
