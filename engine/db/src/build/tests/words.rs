@@ -288,7 +288,11 @@ fn searches_equal_their_definition_in_every_view() {
             let past = db.at(T(1 + random.below(db.basis().0))).unwrap_or_else(|_| db.clone()).fork();
             let branch = commit(
                 &past,
-                &format!("[[:db/add {} :t/one {:?}]]", entity(random.below(30)), random.text()),
+                &format!(
+                    "[[:db/add {0} :t/one {1:?}] [:db/revive {0}]]",
+                    entity(random.below(30)),
+                    random.text()
+                ),
             );
             for db in [&db, &branch, &before, &speculation] {
                 let (view, context) = (random_view(db, &mut random), format!("seed {seed}, step {step}"));

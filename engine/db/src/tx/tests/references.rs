@@ -90,8 +90,11 @@ fn random_transactions_agree_with_a_model_in_any_order() {
                 (e, 3..=5) => Form::Set(e, 0, e),
                 (e, _) => Form::Set(e, 1 + below(3) as usize, 1 + below(7)),
             }));
-            let text =
-                |forms: &[Form]| format!("[{}]", String::from_iter(forms.iter().map(|form| form.text())));
+            // The model uses the ids of deleted entities again.
+            let revivals = String::from_iter((1..=7).map(|e| format!("[:db/revive {e}]")));
+            let text = |forms: &[Form]| {
+                format!("[{}{revivals}]", String::from_iter(forms.iter().map(|form| form.text())))
+            };
             let (expected, forward) = (evaluate(&model, &forms), world.decide(&text(&forms)));
             forms.reverse();
             let code = |error: Error| error.code_info().name;

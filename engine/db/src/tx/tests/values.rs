@@ -196,7 +196,7 @@ fn a_counter_reads_its_newest_value_in_every_view() {
     world.commit(r#"[[:db/retract #e "e" :p/age]]"#);
     assert!(world.facts("e").is_empty());
     refused(&world, r#"[[:db/cas #e "e" :p/age 40 41]]"#, Code::CasFailed);
-    world.commit(r#"[[:db/cas #e "e" :p/age nil 7]]"#);
+    world.commit(r#"[[:db/revive #e "e"] [:db/cas #e "e" :p/age nil 7]]"#);
     let (e, age) = (world.names["e"], values[0].schema().attribute_of(&crate::Keyword::new("p/age")));
     let age = age.expect("installed").id;
     let read =
