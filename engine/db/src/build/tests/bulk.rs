@@ -160,7 +160,7 @@ fn a_load_that_does_more_than_add_facts_is_declined() {
         (&["{:db/id 1 :b/key 2}"], "replaces a value of :b/key"),
         (&["{:db/id \"a\" :b/key 2}"], "tempid"),
         (&["{:db/id :b/link :db/isComponent true}"], "changes the schema"),
-        (&["{:db/id :b/key :db.attr/preds pos?}"], "changes the schema"),
+        (&["{:db/id :b/price :db.attr/preds pos?}"], "changes the schema"),
         (&["{:b/price 1.0M}", "{:b/price 1.00M}"], "same value of :b/price"),
         (&["{:db/id 2 :b/link 1}", "{:db/id 2 :b/link 2}"], "state :b/link"),
         (&["{:db/id 2 :b/tags a}", "{:db/id 2 :b/tags [a b]}"], "state :b/tags"),
