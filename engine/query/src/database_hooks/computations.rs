@@ -2,7 +2,7 @@
 
 use annals_db::{Computation, Update};
 use annals_edn::Edn;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use crate::syntax::stored::body::TransactionTemplate;
@@ -15,7 +15,7 @@ pub(super) fn updates(
     instances: &[&[Vec<Edn>]],
 ) -> Vec<Update> {
     let all = &template.updates;
-    if rows.len() < 2 && !(1..all.len()).any(|at| all[..at].iter().any(|other| can_merge(&all[at], other))) {
+    if rows.len() == instances.len() && are_all_separate(all, rows) {
         return Vec::new();
     }
     let mut updates = Vec::with_capacity(instances.len() * all.len());
@@ -36,7 +36,24 @@ pub(super) fn updates(
     updates
 }
 
-/// Whether two updates of one row can be about the same value.
+/// True only if no two rows, and no two of `updates`, write the same value. This decides most calls cheaply.
+fn are_all_separate(updates: &[TemplateUpdate], rows: &[Vec<Edn>]) -> bool {
+    let mut seen = FxHashSet::default();
+    updates.iter().enumerate().all(|(at, update)| {
+        let mut rivals = updates[..at].iter().filter(|other| can_merge(update, other));
+        if let [row] = rows {
+            return rivals.all(|other| row[other.value] != row[update.value]);
+        }
+        let column = if let [holder] = update.holders[..] { holder } else { update.value };
+        seen.clear();
+        seen.reserve(rows.len());
+        // The position in a list says nothing about the values that a nested call writes.
+        let is_call = update.sources.contains(&update.value);
+        !is_call && rivals.next().is_none() && rows.iter().all(|row| seen.insert(&row[column]))
+    })
+}
+
+/// Whether two updates can be about the same value.
 fn can_merge(x: &TemplateUpdate, y: &TemplateUpdate) -> bool {
     x.value != y.value && x.attribute.as_ref().zip(y.attribute.as_ref()).is_none_or(|(x, y)| x == y)
 }

@@ -190,6 +190,8 @@ fn rows_are_told_apart_however_the_query_finds_them() {
         "[:f/count-lines]",
         "[:f/add-at 1 4] [:f/add-at 1 4]",
         "[:f/refer 1] [:f/delete 1]",
+        "[:f/add 1 5] [:db/retractEntity 1]",
+        "[:f/delete 1] [:f/set 1 5]",
     ] {
         assert_eq!(rejection(&db, forms).code_info().name, "CALL_CONFLICT", "{forms}");
     }

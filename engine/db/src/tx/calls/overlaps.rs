@@ -124,7 +124,9 @@ fn check_merged_rows(tx: &Evaluated<'_>, call: &LoggedCall, merged: &[MergedRows
 fn check_built_in(tx: &Evaluated<'_>, read: &BuiltInRead) -> Result<()> {
     let (order, owner) = (tx.order(read.place), tx.owner(read.place));
     let is_missed = |fact: &&ResolvedFact| {
-        tx.order(fact.place) < order && tx.owner(fact.place) != owner && tx.is_change(fact)
+        // The assertion of a value that a set already has would keep a patch from removing it.
+        let has_effect = || (fact.added && tx.is_many(fact.a)) || tx.is_change(fact);
+        tx.order(fact.place) < order && tx.owner(fact.place) != owner && has_effect()
     };
     match tx.places.about(read.e, read.a).iter().find(is_missed) {
         Some(fact) => Err(conflict::stale_read(tx, read.place, fact.place, read.a)),
@@ -132,29 +134,27 @@ fn check_built_in(tx: &Evaluated<'_>, read: &BuiltInRead) -> Result<()> {
     }
 }
 
-/// A call that deletes an entity must not miss a fact that an earlier form has added to it, or a reference to it.
+/// A deletion must not leave a fact of its entity behind that another part of the transaction adds, or miss an earlier
+/// reference to it. As above, one of the two belongs to a call.
 fn check_deletions(tx: &Evaluated<'_>) -> Result<()> {
     if tx.deleted.is_empty() {
         return Ok(());
     }
-    // The last form of a call that retracts a fact of each deleted entity.
+    // The last form that retracts a fact of each deleted entity.
     let mut deletions: FxHashMap<EntityId, Place> = FxHashMap::default();
-    for fact in tx.places.facts() {
-        if !fact.added && tx.deleted.contains(&fact.e) && tx.owner(fact.place).is_some() {
-            let last = deletions.entry(fact.e).or_insert(fact.place);
-            *last = std::cmp::max_by_key(*last, fact.place, |place| tx.order(*place));
-        }
+    for fact in tx.places.facts().iter().filter(|fact| !fact.added && tx.deleted.contains(&fact.e)) {
+        let last = deletions.entry(fact.e).or_insert(fact.place);
+        *last = std::cmp::max_by_key(*last, fact.place, |place| tx.order(*place));
     }
     for fact in tx.places.facts().iter().filter(|fact| fact.added) {
-        let target = match fact.v {
-            // A transaction's annotation may name what it deletes.
-            Value::Ref(target) if fact.e.as_t().is_none() => Some(target),
+        let is_earlier = |deletion: &&Place| tx.order(fact.place) < tx.order(**deletion);
+        let of_target = match fact.v {
+            // The annotation of a transaction may name what it deletes.
+            Value::Ref(target) if fact.e.as_t().is_none() => deletions.get(&target).filter(is_earlier),
             _ => None,
         };
-        for deletion in target.iter().chain([&fact.e]).filter_map(|e| deletions.get(e)) {
-            let is_missed =
-                tx.order(fact.place) < tx.order(*deletion) && tx.owner(fact.place) != tx.owner(*deletion);
-            if is_missed && tx.is_change(fact) {
+        for deletion in of_target.into_iter().chain(deletions.get(&fact.e)) {
+            if tx.owner(fact.place) != tx.owner(*deletion) && tx.is_change(fact) {
                 return Err(conflict::stale_read(tx, *deletion, fact.place, fact.a));
             }
         }

@@ -12,7 +12,7 @@ use crate::Result;
 use crate::database::changes_everything;
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
-use crate::datoms::id::AttrId;
+use crate::datoms::id::{AttrId, EntityId};
 use crate::reads::{Read, Region, value_hash};
 use crate::tx::paths::{Order, Place};
 
@@ -37,11 +37,10 @@ struct ChangeIndex<'a> {
 }
 
 pub(super) fn check(calls: &Calls, tx: &Evaluated<'_>) -> Result<()> {
-    if calls.reads.is_empty() && !tx.creates_attributes && calls.logged.iter().all(|call| !call.reads_tempid)
-    {
+    if calls.logged.is_empty() {
         return Ok(());
     }
-    let index = ChangeIndex::new(&calls.reads, tx);
+    let index = ChangeIndex::new(calls, tx);
     let may_be_stale = |call: &&LoggedCall| {
         let order = tx.order(call.place);
         let is_changed = |read: &Read| index.has_change_before(read, order);
@@ -98,12 +97,17 @@ impl<'a> Change<'a> {
 }
 
 impl<'a> ChangeIndex<'a> {
-    fn new(reads: &[Read], tx: &Evaluated<'a>) -> ChangeIndex<'a> {
+    fn new(calls: &Calls, tx: &Evaluated<'a>) -> ChangeIndex<'a> {
         let mut index =
             ChangeIndex { entities: FxHashMap::default(), values: FxHashMap::default(), sorted: Vec::new() };
-        let changed = AttributeSet::of(data(tx).map(|datom| Some(datom.a)));
+        let last_call = tx.order(calls.logged.last().expect("only logged calls have reads").place);
+        let ordered = tx.places.facts().iter().map(|fact| (fact, tx.order(fact.place)));
+        let earlier = Vec::from_iter(ordered.filter(|(_, order)| *order < last_call));
+        let composites = tx.db.schema().composites();
+        let stated = earlier.iter().map(|(fact, _)| fact.a);
+        let changed = AttributeSet::of(stated.chain(composites.iter().copied()).map(Some));
         let [mut by_entity, mut by_value, mut by_region] = [AttributeSet::default(); 3];
-        for read in reads {
+        for read in &calls.reads {
             match *read {
                 Read::Entity(a, e) if changed.may_include(a) => {
                     by_entity.insert(a);
@@ -117,25 +121,30 @@ impl<'a> ChangeIndex<'a> {
                 _ => {}
             }
         }
-        let reads_whole_entities = reads.iter().any(|read| matches!(read, Read::Entity(None, _)));
+        // Stated facts know their form, whereas that of a datom takes a search.
+        for (fact, order) in earlier {
+            if by_entity.may_include(Some(fact.a)) {
+                index.note_entity(Some(fact.a), fact.e, order);
+            }
+            if by_entity.is_all() {
+                index.note_entity(None, fact.e, order);
+            }
+        }
         for datom in data(tx) {
-            let note = |first: Option<&mut Order>| {
-                if let Some(first) = first
-                    && let Some(place) = tx.origin(datom)
-                {
-                    *first = tx.order(place).min(*first);
-                }
-            };
-            if by_entity.may_include(Some(datom.a)) {
-                note(index.entities.get_mut(&(Some(datom.a), datom.e.0)));
+            let a = Some(datom.a);
+            if by_entity.may_include(a)
+                && composites.contains(&datom.a)
+                && let Some(change) = Change::of(tx, datom)
+            {
+                index.note_entity(a, datom.e, change.order);
             }
-            if reads_whole_entities {
-                note(index.entities.get_mut(&(None, datom.e.0)));
+            if by_value.may_include(a)
+                && let Some(first) = index.values.get_mut(&(datom.a, value_hash(&datom.v.as_ref())))
+                && let Some(change) = Change::of(tx, datom)
+            {
+                *first = change.order.min(*first);
             }
-            if by_value.may_include(Some(datom.a)) {
-                note(index.values.get_mut(&(datom.a, value_hash(&datom.v.as_ref()))));
-            }
-            if by_region.may_include(Some(datom.a)) {
+            if by_region.may_include(a) {
                 index.sorted.extend(Change::of(tx, datom));
             }
         }
@@ -143,6 +152,12 @@ impl<'a> ChangeIndex<'a> {
             |x: &Datom, y: &Datom| x.a.cmp(&y.a).then_with(|| x.v.as_ref().cmp_class(&y.v.as_ref()));
         index.sorted.compact().sort_by(|x, y| by_class(x.datom, y.datom));
         index
+    }
+
+    fn note_entity(&mut self, a: Option<AttrId>, e: EntityId, order: Order) {
+        if let Some(first) = self.entities.get_mut(&(a, e.0)) {
+            *first = order.min(*first);
+        }
     }
 
     fn has_change_before(&self, read: &Read, order: Order) -> bool {
@@ -189,6 +204,10 @@ impl AttributeSet {
 
     fn insert(&mut self, a: Option<AttrId>) {
         self.0 |= AttributeSet::bits(a);
+    }
+
+    fn is_all(self) -> bool {
+        self.0 == u128::MAX
     }
 
     fn may_include(self, a: Option<AttrId>) -> bool {
