@@ -115,8 +115,7 @@ impl Db {
 
     /// As [`Db::dense`], but also available shortly after `a` has changed. `read` may use only the rows that
     /// [`VisibleAttribute::of_entity`] or [`VisibleAttribute::of_value`] return. If one of those keys may have changed,
-    /// its result is discarded and this returns `None`. The caller records the keys, with [`Db::record_entity`] or
-    /// [`Db::record_value`].
+    /// its result is discarded and this returns `None`.
     #[doc(hidden)]
     pub fn dense_by_key<R>(
         &self,
@@ -124,7 +123,7 @@ impl Db {
         a: AttrId,
         read: impl FnOnce(&VisibleAttribute<'_>) -> R,
     ) -> Option<R> {
-        if self.hides() { None } else { self.sources.dense_by_key(index, a, read) }
+        if self.hides() || self.is_recorded() { None } else { self.sources.dense_by_key(index, a, read) }
     }
 
     /// As [`Db::dense`], for a restricted value whose policy depends only on the entity. `read` also receives the

@@ -2,13 +2,15 @@
 
 use annals_edn::{Code, Error};
 use annals_peer_server::{Config, PeerServer};
-use annals_suite::harness::Folder;
+use annals_suite::harness::{Folder, eventually};
 use annals_transport::auth::CALLER_HEADER;
 use annals_transport::server::{Backlog, Outcomes, outcomes};
 use annals_transport::{
     Authority, Caller, Identity, Limits, Role, Routes, Server, TlsIdentity, Transactions,
 };
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::v1::feed_service_server::{FeedService, FeedServiceServer};
+use annals_wire::v1::subscribe_response::Message as FeedMessage;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::{TransactService, TransactServiceServer};
 use annals_wire::v1::transact_stream_request::Request as StreamMessage;
@@ -73,6 +75,23 @@ impl TransactService for EchoCaller {
     }
 }
 
+/// Confirms that there are no access rules, without which a peer server accepts no client.
+#[tonic::async_trait]
+impl FeedService for EchoCaller {
+    type SubscribeStream = BoxStream<v1::SubscribeResponse>;
+
+    async fn subscribe(
+        &self,
+        _: Request<Streaming<v1::SubscribeRequest>>,
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let rules = v1::AccessRules { cluster_version: 1, ..Default::default() };
+        let heartbeat = v1::FeedHeartbeat { silence_ms: Some(0), ..Default::default() };
+        let messages = [FeedMessage::Access(rules), FeedMessage::Heartbeat(heartbeat)];
+        let responses = messages.map(|message| v1::SubscribeResponse { message: Some(message) });
+        Ok(Response::new(Box::pin(tokio_stream::iter(responses.into_iter().map(Ok)))))
+    }
+}
+
 fn clerk(cluster: &str, name: &str) -> Identity {
     let identity = Identity::client(cluster, name, &[Role::Admin]).expect("a valid name");
     identity.limited_to(&["shop".into()]).expect("a valid database name")
@@ -116,7 +135,9 @@ async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
     let tls = authority.issue(&node, &[], folder.path(), "node").expect("a certificate");
     let identity = TlsIdentity::load(tls.clone()).expect("valid files");
     let server = Server::bind("127.0.0.1:0", identity, Limits::clients()).expect("a free port");
-    let transactor = server.serve(Routes::new(TransactServiceServer::new(EchoCaller))).expect("a listener");
+    let routes =
+        Routes::new(TransactServiceServer::new(EchoCaller)).add_service(FeedServiceServer::new(EchoCaller));
+    let transactor = server.serve(routes).expect("a listener");
     let address = transactor.local_addr();
     let text = format!(
         "cluster_id = 'test'\nid = '1'\nlisten = '127.0.0.1:0'\ntransactors = ['{address}']\n\
@@ -131,6 +152,13 @@ async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
         let caller = clerk("test", name);
         let channel = open(&peer.local_addr().to_string(), &issue(&authority, &caller, &folder, name));
         let (mut client, uri) = (TransactServiceClient::new(channel), caller.to_string());
+        eventually("the peer server has the rules", async || {
+            match code(client.clone().transact(transaction("shop", 1, "")).await) {
+                Some(Code::AccessStale) => Err("they are stale"),
+                _ => Ok(()),
+            }
+        })
+        .await;
         // A large transaction is forwarded in a call of its own.
         let large = v1::TransactRequest { tx_data: " ".repeat(100_000), ..transaction("shop", 1, "") };
         for status in [

@@ -5,6 +5,7 @@
 
 use annals_db::bootstrap::attr;
 use annals_db::database::Restriction;
+use annals_db::internal::unrecorded;
 use annals_db::{Attribute, Cardinality, Column, Db, Dense, EntityId, Index, PackedColumn, Value, ValueType};
 use smallvec::SmallVec;
 
@@ -106,6 +107,10 @@ fn sought(
     let found = match db.is_restricted() {
         true => {
             db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(db, a, dense, Some(restriction)))
+        }
+        // `seek` records each key.
+        false if db.is_recorded() => {
+            unrecorded(db).dense_by_key(index, a.id, |dense| sought.seek(db, a, dense, None))
         }
         false => db.dense_by_key(index, a.id, |dense| sought.seek(db, a, dense, None)),
     };
