@@ -5,7 +5,7 @@
 //! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values. That pair
 //! would detach a component, and so prevent its deletion. An empty patch checks instead that the component still exists.
 
-use annals_db::{AttrId, Batch, Cardinality, Columns, Datom, Db, EntityId, Keyword, Range, TxBody, Value};
+use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value};
 use annals_edn::{Code, Error};
 use annals_wire::db::value_to_wire;
 use annals_wire::v1::value::Kind;
@@ -13,6 +13,7 @@ use annals_wire::value::{nil, to_edn};
 use annals_wire::{decode_error, encode_error, v1 as wire};
 use bytes::Bytes;
 
+use crate::components::Replacements;
 use crate::confirmed::SCRATCH_COUNTER;
 use crate::forms::{self, keyword, vector};
 use crate::ids::Ids;
@@ -37,20 +38,26 @@ pub(crate) fn of_change(
 }
 
 /// The checks of the values that `body`, a transaction on `db`, replaces or retracts.
-pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Value> {
+pub(crate) fn of_prediction(
+    db: &Db,
+    body: &TxBody,
+    replacements: &Replacements,
+    ids: &Ids,
+) -> Vec<wire::Value> {
     let check = |same: &[Datom]| {
         let Datom { e, a, .. } = *same.first()?;
         let is_shared = ids.name(e).is_none() && e.counter() < SCRATCH_COUNTER && e.as_t().is_none();
         let is_checked = is_shared && !db.schema().composites().contains(&a);
         let attribute =
             db.schema().attribute(a).filter(|it| is_checked && it.cardinality == Cardinality::One)?;
-        if let [Datom { v: Value::Ref(part), added: false, .. }] = *same
-            && attribute.component
-            && body.datoms.iter().any(|datom| datom.e == part)
-            && !has_facts_after(db, body, part)
+        if same.iter().all(|datom| replacements.cause(datom)) {
+            return None;
+        }
+        if let [old] = same
+            && let Value::Ref(part) = old.v
+            && replacements.contains(old)
         {
-            let exists = vector(vec![keyword("db/patch"), forms::entity(part), forms::map(Vec::new())]);
-            return (ids.name(part).is_none() && has_facts_after(db, body, e)).then(|| vec![exists]);
+            return ids.name(part).is_none().then(|| vec![of_existence(forms::entity(part))]);
         }
         let base =
             same.iter().find(|datom| !datom.added).map_or_else(nil, |old| value_to_wire(old.v.as_ref()));
@@ -64,15 +71,14 @@ pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Valu
     body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
 }
 
-/// Whether the replica has a fact about `e` once `body` is applied to `db`.
-fn has_facts_after(db: &Db, body: &TxBody, e: EntityId) -> bool {
-    let (mut scan, mut batch, mut before) = (db.scan(&Range::entity(e), Columns::A), Batch::new(None), 0);
-    // A replica reads only memory, so its scans do not fail.
-    while scan.next(&mut batch).unwrap_or(false) {
-        before += batch.rows;
-    }
-    let count = |added| body.datoms.iter().filter(|datom| datom.e == e && datom.added == added).count();
-    before + count(true) > count(false)
+/// The check that the component `part` still exists.
+pub(crate) fn of_existence(part: wire::Value) -> wire::Value {
+    vector(vec![keyword("db/patch"), part, forms::map(Vec::new())])
+}
+
+/// Whether the form `check` is from [`of_existence`].
+pub(crate) fn is_of_existence(check: &wire::Value) -> bool {
+    forms::items(check).first() == Some(&keyword("db/patch"))
 }
 
 /// Whether the form `check` compares a value. The others guard and remove a draft.

@@ -4,7 +4,7 @@
 //! Queries on the database therefore do not see it. Its view is the database with the edits as one speculation, and its
 //! commit is one transaction under the committer's rights. An entity that a draft creates is a tempid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value, ValueRef};
@@ -15,6 +15,7 @@ use annals_wire::v1 as wire;
 use annals_wire::value::from_edn;
 use bytes::Bytes;
 
+use crate::components::Replacements;
 use crate::forms::{self, keyword, map, string, uuid, vector};
 use crate::ids::{DRAFTS, Ids};
 use crate::prediction::{Predictor, is_unnamed, unnamed};
@@ -38,6 +39,8 @@ struct Edit {
     attribute: Keyword,
     base: Edn,
     value: Edn,
+    /// If the base is a component, whether it is detached instead of replaced. Edits from 0.3.0 do not have this.
+    detaches: Option<bool>,
 }
 
 /// The forms that create a draft, whose entity also has the attributes in `more`.
@@ -111,7 +114,8 @@ impl<'a> Draft<'a> {
 
     /// `db` with the edits, and the datoms that they add and retract.
     pub(crate) fn view(&self, db: &Db, predictor: &mut Predictor) -> Result<(Db, Arc<TxBody>)> {
-        let forms = self.effective().map(Edit::form).collect();
+        // A patch would fail if its entity is outside the scopes.
+        let forms = self.forms(db, |edit| edit.is_patch() && edit.has_value_in(db));
         let body = predictor.evaluate(db, forms, db.last_instant(), |tempid| (DRAFTS, tempid.clone()))?;
         Ok((db.fork().apply(&body)?, body))
     }
@@ -125,7 +129,7 @@ impl<'a> Draft<'a> {
         let mut added: Vec<wire::Value> = self.effective().flat_map(|edit| edit.checks(db)).collect();
         added.extend([vector(guard.collect())].into_iter().chain(discard(self.name)));
         let checks = added.len() as u32;
-        let values = self.effective().map(Edit::form).chain(added).collect();
+        let values = self.forms(db, Edit::is_patch).into_iter().chain(added).collect();
         let draft = self.revision_id().filter(|tx| queue.contains(*tx)).map(|tx| v1::ExpectedDraft {
             name: self.name.to_owned(),
             revision: forms::id_bytes(tx),
@@ -139,6 +143,7 @@ impl<'a> Draft<'a> {
         &self,
         view: &Db,
         body: &TxBody,
+        replacements: &Replacements,
         revision: u128,
         ids: &Ids,
     ) -> Result<Vec<wire::Value>> {
@@ -154,25 +159,37 @@ impl<'a> Draft<'a> {
             let which = if attribute.cardinality == Cardinality::Many { value.clone() } else { Edn::nil() };
             let key = format!("{:?} {entity} {} {which}", self.name, attribute.ident);
             let key = blake3::hash(key.as_bytes()).to_hex()[..32].to_owned();
+            let (earlier, is_caused) = (self.edits.get(&key), replacements.cause(datom));
+            // The writer deletes a replaced component, so the draft only drops its own edits of it.
+            if is_caused && earlier.is_none() {
+                continue;
+            }
             // A retraction precedes the assertion that replaces it.
             let replaced = if datom.added { Edn::nil() } else { value.clone() };
-            let base = self.edits.get(&key).map_or(replaced, |edit| edit.base.clone());
             let edit = changed.entry(key).or_insert(Edit {
                 entity,
                 attribute: attribute.ident.clone(),
-                base,
+                base: earlier.map_or(replaced, |edit| edit.base.clone()),
                 value: Edn::nil(),
+                detaches: earlier.and_then(|edit| edit.detaches),
             });
-            edit.value = if datom.added { value } else { Edn::nil() };
+            if attribute.component && !datom.added && edit.base.to_string() == value.to_string() {
+                edit.detaches = Some(!replacements.contains(datom));
+            }
+            edit.value = match (datom.added, is_caused) {
+                (true, _) => value,
+                (false, true) => edit.base.clone(),
+                (false, false) => Edn::nil(),
+            };
         }
         let form = |(key, edit): (String, Edit)| {
-            let change = Edn::vector(vec![
-                edit.entity,
-                Edn::new(Node::Keyword(edit.attribute)),
-                edit.base,
-                edit.value,
-            ]);
-            map(vec![("draft.edit/key", string(key)), ("draft.edit/change", string(change.to_string()))])
+            let mut change =
+                vec![edit.entity, Edn::new(Node::Keyword(edit.attribute)), edit.base, edit.value];
+            change.extend(
+                edit.detaches.map(|detaches| Edn::keyword(if detaches { "detach" } else { "replace" })),
+            );
+            let change = Edn::vector(change).to_string();
+            map(vec![("draft.edit/key", string(key)), ("draft.edit/change", string(change))])
         };
         let edits = vector(changed.into_iter().map(form).collect());
         let draft = map(vec![
@@ -207,14 +224,51 @@ impl<'a> Draft<'a> {
         edits
     }
 
+    /// The forms that make the edits on `db`. `is_patch` selects those that become patches.
+    fn forms(&self, db: &Db, is_patch: impl Fn(&Edit) -> bool) -> Vec<wire::Value> {
+        let (mut all, mut patched) = (Vec::new(), BTreeSet::new());
+        for edit in self.effective() {
+            if !is_patch(edit) {
+                all.extend(edit.forms());
+            } else if patched.insert((edit.entity.to_string(), edit.attribute.as_str())) {
+                let rest = self.remaining(db, edit).map_or_else(annals_wire::value::nil, vector);
+                let patch = map(vec![(edit.attribute.as_str(), rest)]);
+                all.push(vector(vec![keyword("db/patch"), from_edn(&edit.entity), patch]));
+            }
+        }
+        all
+    }
+
+    /// The components in `db` that no edit removes from the entity and attribute of `edit`, if it has cardinality many.
+    fn remaining(&self, db: &Db, edit: &Edit) -> Option<Vec<wire::Value>> {
+        let attribute =
+            db.schema().attribute_of(&edit.attribute).filter(|it| it.cardinality == Cardinality::Many)?;
+        let Node::Long(id) = edit.entity.node else { return None };
+        let is_same = |other: &&Edit| {
+            other.attribute == edit.attribute && matches!(other.entity.node, Node::Long(e) if e == id)
+        };
+        let removed: BTreeSet<String> =
+            self.effective().filter(is_same).map(|it| it.base.to_string()).collect();
+        // A replica reads only memory, so this does not fail.
+        let values = db.values(EntityId::from_long(id)?, attribute.id).ok()?;
+        let kept = values.into_iter().filter_map(|(value, _)| match value {
+            Value::Ref(part) if !removed.contains(&part.as_long().to_string()) => Some(forms::entity(part)),
+            _ => None,
+        });
+        Some(kept.collect())
+    }
+
     fn revision_id(&self) -> Option<u128> {
         if let Some(Value::Uuid(tx)) = &self.revision { Some(tx.bits()) } else { None }
     }
 
     fn digest(&self) -> Bytes {
         let mut hasher = blake3::Hasher::new();
-        for Edit { entity, attribute, base, value } in self.effective() {
+        for Edit { entity, attribute, base, value, detaches } in self.effective() {
             hasher.update(format!("[{entity} {attribute} {base} {value}]").as_bytes());
+            if let Some(detaches) = detaches {
+                hasher.update(&[u8::from(*detaches)]);
+            }
         }
         Bytes::copy_from_slice(&hasher.finalize().as_bytes()[..16])
     }
@@ -231,19 +285,45 @@ impl Edit {
         let corrupt =
             || Error::new(Code::InvalidArgument, "an edit of the draft is corrupt").hint("discard the draft");
         let form = read_one(text).map_err(|_| corrupt())?.without_spans();
-        let Some([entity, attribute, base, value]) = form.as_seq() else { return Err(corrupt()) };
+        let Some([entity, attribute, base, value, rest @ ..]) = form.as_seq() else { return Err(corrupt()) };
+        let is = |form: &Edn, name: &str| form.as_keyword().is_some_and(|it| it.as_str() == name);
+        let detaches = match rest {
+            [] => None,
+            [how] if is(how, "detach") => Some(true),
+            [how] if is(how, "replace") => Some(false),
+            _ => return Err(corrupt()),
+        };
         let is_value = |form: &Edn| matches!(Datum::from_edn(form), Ok(Datum::Nil | Datum::Value(_)));
         let is_valid =
             matches!(entity.node, Node::Long(_) | Node::Str(_)) && is_value(base) && is_value(value);
         let attribute = attribute.as_keyword().filter(|_| is_valid).ok_or_else(corrupt)?.clone();
-        Ok(Edit { entity: entity.clone(), attribute, base: base.clone(), value: value.clone() })
+        Ok(Edit { entity: entity.clone(), attribute, base: base.clone(), value: value.clone(), detaches })
     }
 
-    fn form(&self) -> wire::Value {
-        let (operation, value) =
-            if self.value.is_nil() { ("db/retract", &self.base) } else { ("db/add", &self.value) };
-        let attribute = keyword(self.attribute.as_str());
-        vector(vec![keyword(operation), from_edn(&self.entity), attribute, from_edn(value)])
+    /// Whether it removes a component without detaching it, which only a patch can do.
+    fn is_patch(&self) -> bool {
+        self.value.is_nil() && self.detaches == Some(false)
+    }
+
+    /// Whether `db` has a value of the attribute for the entity.
+    fn has_value_in(&self, db: &Db) -> bool {
+        let e = self.entity.as_long().and_then(EntityId::from_long);
+        let field = e.zip(db.schema().attribute_of(&self.attribute));
+        field.is_some_and(|(e, attribute)| db.values(e, attribute.id).is_ok_and(|values| !values.is_empty()))
+    }
+
+    fn forms(&self) -> Vec<wire::Value> {
+        let form = |operation: &str, value: &Edn| {
+            let attribute = keyword(self.attribute.as_str());
+            vector(vec![keyword(operation), from_edn(&self.entity), attribute, from_edn(value)])
+        };
+        if self.value.is_nil() {
+            vec![form("db/retract", &self.base)]
+        } else if self.detaches == Some(true) {
+            vec![form("db/retract", &self.base), form("db/add", &self.value)]
+        } else {
+            vec![form("db/add", &self.value)]
+        }
     }
 
     fn checks(&self, db: &Db) -> Vec<wire::Value> {
@@ -251,6 +331,9 @@ impl Edit {
             db.schema().attribute_of(&self.attribute).is_none_or(|it| it.cardinality == Cardinality::One);
         if !is_one || !matches!(self.entity.node, Node::Long(_)) {
             return Vec::new();
+        }
+        if self.is_patch() {
+            return vec![checks::of_existence(from_edn(&self.base))];
         }
         let value = (!self.value.is_nil()).then(|| from_edn(&self.value));
         checks::of_change(from_edn(&self.entity), &self.attribute, from_edn(&self.base), value)

@@ -11,6 +11,7 @@
 //! [`Follower`] shares `local`, and reads a published store instead of a server.
 
 mod checks;
+mod components;
 mod confirmed;
 mod connection;
 mod drafts;

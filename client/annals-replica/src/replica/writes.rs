@@ -10,6 +10,7 @@ use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 
 use super::Replica;
+use crate::components::Replacements;
 use crate::drafts::{self, Draft};
 use crate::ids::DRAFTS;
 use crate::lineage::{counter_of, entities_in};
@@ -50,8 +51,9 @@ impl Replica {
         forms.iter_mut().for_each(|form| self.predictor.make_current(form));
         // The tempids of different transactions must not meet in the draft.
         let name = |tempid: &Arc<str>| (DRAFTS, format!("{id:032x}/{tempid}").into());
-        let body = self.predictor.evaluate(&view, forms, self.step.now_ms, name)?;
-        let forms = draft.extend(&view, &body, id, &self.predictor.ids)?;
+        let body = self.predictor.evaluate(&view, forms.clone(), self.step.now_ms, name)?;
+        let replacements = Replacements::of(&view, &self.predictor, forms, &body)?;
+        let forms = draft.extend(&view, &body, &replacements, id, &self.predictor.ids)?;
         self.enqueue(id, entry_of(forms, strong), Checks::default())?;
         self.step.output.queued.iter_mut().for_each(|queued| queued.tempids = tempids(&body));
         Ok(())
@@ -118,8 +120,7 @@ impl Replica {
         let predicted =
             (checked || !strong).then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
         let body = predicted.clone().filter(|_| checked).transpose()?;
-        let entry =
-            Entry::new(self.anchored(self.with_checks(entry.stored, body.as_deref(), checks.inherited)?))?;
+        let entry = Entry::new(self.anchored(self.with_checks(entry, body.as_deref(), checks.inherited)?))?;
         let mut queued = Queued { entry: entry.stored.encode_to_vec().into(), ..Queued::default() };
         if queued.entry.len() > MAX_ENTRY_BYTES {
             let message =
@@ -150,13 +151,18 @@ impl Replica {
     /// or retracts.
     fn with_checks(
         &self,
-        mut entry: QueueEntry,
+        entry: Entry,
         body: Option<&TxBody>,
         inherited: Vec<wire::Value>,
     ) -> Result<QueueEntry> {
         let db = &self.prediction.db;
-        let mut checks =
-            body.map(|body| checks::of_prediction(db, body, &self.predictor.ids)).unwrap_or_default();
+        let mut checks = Vec::new();
+        if let Some(body) = body {
+            let forms = self.prediction.forms_of(&entry, &self.queue)?;
+            let replacements = Replacements::of(db, &self.predictor, forms, body)?;
+            checks = checks::of_prediction(db, body, &replacements, &self.predictor.ids);
+        }
+        let mut entry = entry.stored;
         let fields: BTreeSet<_> = inherited.iter().map(|check| checks::field(db, check)).collect();
         checks.retain(|check| !fields.contains(&checks::field(db, check)));
         self.predictor.make_durable(&mut checks, db, &self.queue)?;

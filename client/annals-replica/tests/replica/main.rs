@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "the helpers are tests too")]
 
 mod compatibility;
+mod components;
 mod drafts;
 mod generated;
 mod history;
