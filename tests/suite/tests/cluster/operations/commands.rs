@@ -107,6 +107,7 @@ fn pem_text_is_accepted_and_no_command_prints_a_key() {
     let server = [
         ("ANNALS_CLUSTER_ID", "shop"),
         ("ANNALS_NODE_ID", "1"),
+        ("ANNALS_DATA_DIR", "data"),
         ("ANNALS_LISTEN", "127.0.0.1:0"),
         ("ANNALS_TLS__CA", &ca),
         ("ANNALS_TLS__CERT", &cert),

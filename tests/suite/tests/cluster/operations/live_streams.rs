@@ -201,7 +201,7 @@ async fn another_principal_or_other_rights_end_a_websocket() {
     let (with_key, with_jwt) = (site.subscribed(&key).await, site.subscribed(&ann).await);
     let changes =
         vec![Change::RevokeKey("app".into()), Change::CreateGrant(grant("ann", "jwt:ann", Role::Reader))];
-    client.update_access(changes).await.expect("valid changes");
+    client.update_access_lifting(changes, &["tenants".into()]).await.expect("valid changes");
     assert_eq!([with_key.error().await, with_jwt.error().await], [Code::Unauthenticated, Code::AccessStale]);
     site.cluster.stop().await;
 }
