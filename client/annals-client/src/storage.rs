@@ -249,10 +249,8 @@ pub async fn restore_at_once(
     root_hash: Bytes,
     timeout: Duration,
 ) -> Result<v1::DatabaseInfo> {
-    // The leader knows the name of a database that it has deleted. One that has taken over since assumes the same name.
-    let source_name = name.to_owned();
-    let request = v1::RestoreDatabaseRequest { source_name, ..restore_request(name, root_hash, timeout) };
-    send_restore(client, request, timeout).await
+    // The root may be that of any database, so the request names no source.
+    send_restore(client, restore_request(name, root_hash, timeout), timeout).await
 }
 
 /// Like [`restore_at_once`], for a root of the database that a backup calls `source_name`. The new database

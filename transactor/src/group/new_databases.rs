@@ -88,7 +88,8 @@ impl<E: Engine> GroupMember<E> {
         let mut leftovers = leftovers(&rules, name);
         leftovers.retain(|leftover| match leftover.incarnation {
             Some(deleted) => source.incarnation != Some(deleted),
-            None => !keeps_name,
+            // An unknown source may be an undeletion. It is compared with every policy below.
+            None => source_name.is_some() && !keeps_name,
         });
         check_none(&rules, name, &leftovers)?;
         if keeps_name {

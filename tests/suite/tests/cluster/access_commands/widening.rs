@@ -32,10 +32,15 @@ fn certified(admin: &Cli, pki: &str, name: &str, rights: &str) -> Cli {
     admin.with_env(&[("ANNALS_CERT", &cert), ("ANNALS_KEY", &key)])
 }
 
-fn delete_and_undelete(admin: &Cli, database: &str) {
+/// Deletes `database`, and returns the root that recovers it.
+fn delete(admin: &Cli, database: &str) -> String {
     let notes = errors(&admin.output(&["db", "delete", database]));
     let command = notes.lines().find(|line| line.contains("db undelete")).expect("it can be undone");
-    admin.ok(&["db", "undelete", database, command.rsplit(' ').next().expect("a root")]);
+    command.rsplit(' ').next().expect("a root").to_owned()
+}
+
+fn delete_and_undelete(admin: &Cli, database: &str) {
+    admin.ok(&format!("db undelete {database} {}", delete(admin, database)));
 }
 
 #[test]
@@ -102,6 +107,24 @@ fn a_policy_protects_the_copies_of_its_database() {
     admin.create("other", SCHEMA);
     admin.ok("fork other test-2");
     delete_and_undelete(&admin, "test-2");
+}
+
+#[test]
+fn an_undeletion_under_another_name_lifts_no_policy_after_a_restart() {
+    let folder = Folder::empty();
+    let dev = folder.dev(&[]);
+    folder.create("firm-1", SCHEMA);
+    let key = folder.ok(&format!("access key create acme --role reader --database firm-* {POLICY}"));
+    folder.ok("access grant create tests --principal key:acme --role reader --database test-*");
+    let root = delete(&folder, "firm-1");
+    let renaming = format!("db undelete test-1 {root}");
+    is_rejected(&folder, &renaming, "the policy of the grant key:acme");
+    dev.kill();
+
+    let _dev = folder.dev(&[]);
+    is_rejected(&folder, &renaming, "the policy of the grant key:acme");
+    folder.ok(&format!("db undelete firm-1 {root}"));
+    reads(&folder.with_key(&key), "firm-1", RESTRICTED);
 }
 
 #[test]
