@@ -151,8 +151,10 @@ impl Recorder {
         };
         let message =
             format!("{} has the backup of another cluster, and this one is missing {missing}", self.location);
-        Err(Error::new(Code::Config, message)
-            .hint("use a new location, or first finish 'annals restore --all'"))
+        Err(Error::new(Code::Config, message).hint(
+            "if 'annals restore --all' was interrupted, finish it; if you have since deleted a database or \
+             changed a rule, or if this is another cluster, back up to a new location",
+        ))
     }
 
     /// Whether the source knows at least as much as `manifest`. Fails if a running cluster has lost changes of its rules.
@@ -253,17 +255,17 @@ impl Manifest {
             let unknown = DatabaseRecord { name, cluster: None, state: DatabaseState::Current, t: 0 };
             self.databases.entry(incarnation.to_hex()).or_insert(unknown);
         }
-        // A database stands in for its successor until that is copied.
-        let unrecorded =
-            inventory.databases.iter().filter(|it| !self.databases.contains_key(&it.incarnation.to_hex()));
-        let unrecorded: HashSet<&String> = unrecorded.map(|it| &it.record.name).collect();
+        let mut vacated: HashSet<String> = HashSet::new();
         for (id, record) in &mut self.databases {
             let created = parse_incarnation(id).and_then(Incarnation::created);
             let is_later = matches!(inventory.freshness, Freshness::AsOf(time) if created > Some(time));
-            if present.contains(id) || is_later || unrecorded.contains(&record.name) {
+            if present.contains(id) || is_later {
                 continue;
             }
             if record.cluster.is_some() && record.cluster == inventory.cluster {
+                if record.state == DatabaseState::Current {
+                    vacated.insert(record.name.clone());
+                }
                 record.state = DatabaseState::Deleted;
             } else if plan.is_of_all && record.state == DatabaseState::Current {
                 record.state = DatabaseState::Former;
@@ -273,6 +275,20 @@ impl Manifest {
         self.databases.retain(|id, record| {
             record.state == DatabaseState::Current || stored.contains(id) || present.contains(id)
         });
+        if self.as_of_ms.is_some() {
+            self.add_successors(inventory, &vacated);
+        }
+    }
+
+    /// Records the databases that have taken the `vacated` names, so that a copy of all databases is unfinished without
+    /// them. Their predecessors cannot be restored in their place, because the rules now apply to other data.
+    fn add_successors(&mut self, inventory: &Inventory, vacated: &HashSet<String>) {
+        for InventoryDatabase { incarnation, record, .. } in &inventory.databases {
+            if record.state == DatabaseState::Current && vacated.contains(&record.name) {
+                let due = DatabaseRecord { t: record.t.min(1), ..record.clone() };
+                self.databases.entry(incarnation.to_hex()).or_insert(due);
+            }
+        }
     }
 
     /// Takes the rules of the source with a copy of all databases. A copy of one only refreshes those that are there.

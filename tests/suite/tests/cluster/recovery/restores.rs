@@ -65,6 +65,23 @@ fn continuous_backups_keep_the_rules_and_the_deletions_current() {
 }
 
 #[test]
+fn a_deleted_database_is_not_restored_in_place_of_its_successor() {
+    let (old, new) = (production(), Folder::serving(&[]));
+    let backup = old.file("backup");
+    old.ok(&["backup", "--all", &backup]);
+    old.ok("db delete closed");
+    old.create("closed", "[{:db/doc \"of the next tenant\"}]");
+    old.ok("access key create next --role reader --database closed");
+    old.ok(&["backup", "shop", &backup]);
+    assert!(new.fails(&["restore", "--all", &backup], "'closed' is missing").contains("BACKUP_INCOMPLETE"));
+    assert_eq!(new.ok("db list"), "shop\n");
+
+    old.ok(&["backup", "--all", &backup]);
+    new.ok(&["restore", "--all", &backup]);
+    assert_eq!(new.ok("log closed"), old.ok("log closed"));
+}
+
+#[test]
 fn a_cluster_with_rules_keeps_them_and_gets_no_data_that_they_would_expose() {
     let (old, new) = (production(), Folder::serving(&[]));
     let backup = old.file("backup");
