@@ -300,7 +300,11 @@ fn a_file_repairs_a_broken_key_check() {
     import(&folder, "d", &sqlite(&folder, "d.sqlite", &[BILLING, ROWS].concat()), &["--foreign-keys"]);
     folder.write("good.edn", folder.ok(&["schema", "dump", "d"]));
     let broken = "{:params [?e] :where [[?e :invoice/payer ?n] [(quot ?n 0) ?x] [(pos? ?x)]]}";
-    folder.transact("d", &format!("[{{:db/id :invoice/customer-matches-columns? :db/fn {broken}}}]"));
+    let t = folder.ok(&["query", "d", "[:find ?t . :where [(basis-t $) ?t]]"]);
+    folder.transact(
+        "d",
+        &format!("[[:db/checked {t}] {{:db/id :invoice/customer-matches-columns? :db/fn {broken}}}]"),
+    );
     assert_mentions(&warnings(&folder, "d"), &["could not compare :invoice/customer"]);
     folder.ok("schema apply d good.edn --yes");
     assert_eq!(warnings(&folder, "d"), "");
