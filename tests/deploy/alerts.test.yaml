@@ -164,7 +164,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'annals_cluster_version{namespace="db", annals="annals", pod="a"}', values: 1x1500}
-      - {series: 'annals_cluster_version{namespace="db", annals="finalized", pod="b"}', values: 5x1500}
+      - {series: 'annals_cluster_version{namespace="db", annals="finalized", pod="b"}', values: 6x1500}
     alert_rule_test:
       - {alertname: AnnalsUpgradeNotFinalized, eval_time: 25h, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
   - interval: 1m

@@ -58,9 +58,15 @@ test("the warnings of a query and of a transaction are shown", async () => {
   await page.getByText(/INCOMPARABLE_TYPES · query, line 1/).waitFor();
   assert.match((await page.locator(".cm-lintRange-warning").allTextContents()).join(""), /^[[(<?"].*2020-01-01"/);
 
-  await server.transact("warned", `[{:db/ident :p/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]`);
-  await server.transact("warned", `[{:db/id ${tempids.e} :p/tags [${[...Array(1001).keys()].join(" ")}]}
-    {:db/ident :p/count-tags :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]`);
+  await server.transact(
+    "warned",
+    `[{:db/ident :p/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]`,
+  );
+  await server.transact(
+    "warned",
+    `[{:db/id ${tempids.e} :p/tags [${[...Array(1001).keys()].join(" ")}]}
+    {:db/ident :p/count-tags :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]`,
+  );
   await visit(page, "transact", { db: "warned", data: `[[:p/count-tags ${tempids.e}]]` });
   await page.getByText(/PULL_TRUNCATED/).waitFor();
   await commit(page);

@@ -58,7 +58,7 @@ def rejected(call):
 
 
 def truncating_call(db):
-    db.transact(COUNT_TAGS)
+    db.transact(annalsdb.Edn(COUNT_TAGS))
     return [[annalsdb.Keyword("p/count-tags"), ANN]]
 
 

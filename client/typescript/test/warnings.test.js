@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import * as browser from "../dist/browser.js";
-import { Client, attribute, connect, lookup } from "../dist/index.js";
+import { Client, Edn, attribute, connect, lookup } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
 import { WarningPolicy } from "../dist/warnings.js";
 import { HEADER, reset, scripted, settled } from "./scripted.js";
@@ -36,8 +36,9 @@ function captureLog(context) {
 }
 
 async function truncatingCall(db) {
-  await db.transact('[{:db/ident :p/count-tags :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]');
-  return '[[:p/count-tags [:p/name "Ann"]]]';
+  const body = '{:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}';
+  await db.transact(new Edn(`[{:db/ident :p/count-tags :db/fn ${body}}]`));
+  return new Edn('[[:p/count-tags [:p/name "Ann"]]]');
 }
 
 test("a loop logs once, and each result has its warnings", async (t) => {

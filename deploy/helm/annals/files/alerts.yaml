@@ -157,7 +157,7 @@ groups:
           summary: Cluster {{ $labels.annals }} is running mixed versions after an incomplete upgrade
       - alert: AnnalsUpgradeNotFinalized
         # 4 is the latest cluster version of this release.
-        expr: max by (namespace, annals) (annals_cluster_version) < 5
+        expr: max by (namespace, annals) (annals_cluster_version) < 6
         for: 24h
         labels: {severity: warning}
         annotations:

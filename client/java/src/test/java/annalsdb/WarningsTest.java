@@ -131,9 +131,9 @@ final class WarningsTest {
     }
 
     private static List<?> truncatingCall(Database db) {
-        db.transact("""
+        db.transact(List.of(new Edn("""
             [{:db/ident :p/count-tags
-              :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]""");
+              :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]""")));
         return List.of(List.of(Annals.kw("p/count-tags"), ANN));
     }
 
