@@ -54,7 +54,7 @@ async fn under_a_policy_own_writes_are_visible_but_unlock_nothing() {
     let regranted = ann.run_transaction_within(LISTS, Duration::ZERO, |tx| async move {
         tx.query(TEXTS, &[]).await?;
         let changes = vec![Change::ReplaceGrant(grant("ann", &[LISTS], MEMBER))];
-        admin.update_access_lifting(changes, &["ann".into()]).await?;
+        admin.update_access_lifting(changes, &["key:ann".into()]).await?;
         tx.transact(MINE)
     });
     assert_eq!(outcome(&regranted.await), "access");
