@@ -108,8 +108,8 @@ fn sought(
         true => {
             db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(db, a, dense, Some(restriction)))
         }
-        // `seek` records each key.
-        false if db.is_recorded() => {
+        // `seek` records each key. For a single one, the copy of `db` would cost more than a probe.
+        false if db.is_recorded() && frame.rows > 1 => {
             unrecorded(db).dense_by_key(index, a.id, |dense| sought.seek(db, a, dense, None))
         }
         false => db.dense_by_key(index, a.id, |dense| sought.seek(db, a, dense, None)),
