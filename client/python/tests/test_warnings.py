@@ -59,7 +59,7 @@ def rejected(call):
 
 def truncating_call(db):
     db.transact(annalsdb.Edn(COUNT_TAGS))
-    return [[annalsdb.Keyword("p/count-tags"), ANN]]
+    return annalsdb.Edn('[[:p/count-tags [:p/name "Ann"]]]')
 
 
 def test_a_loop_logs_once_and_each_result_has_its_warnings(connect, caplog):
