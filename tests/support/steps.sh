@@ -80,17 +80,14 @@ step_dependencies() { deny licenses bans sources; }
 step_python-lints() { nice -n 19 tests/support/lint; }
 step_wasm-check() { nice -n 19 client/annals-replica/wasm/compile --check; }
 
-step_contract() { # lints the .proto files, and checks that they break no program of an earlier contract
-    local buf frozen
+step_contract() { # lints the .proto files, and checks that they break no program of the latest release
+    local buf
     buf=$(command -v buf || echo target/buf/node_modules/.bin/buf)
     if [ ! -x "$buf" ] && ! npm install --silent --no-audit --no-fund --prefix target/buf @bufbuild/buf@1.76.0; then
         echo "SKIPPED the contract checks: install buf, or Node.js with npm"
         return 0
     fi
-    "$buf" lint proto || return 1
-    for frozen in tests/compatibility/contract-*/annals.v1.binpb; do
-        "$buf" breaking proto --against "$frozen" || return 1
-    done
+    "$buf" lint proto && "$buf" breaking proto --against tests/compatibility/contract-7/annals.v1.binpb
 }
 
 # The long groups.

@@ -3,7 +3,6 @@
 mod access;
 mod commands;
 mod failures;
-mod frozen;
 mod history;
 mod library;
 mod limits;

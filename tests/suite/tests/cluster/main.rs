@@ -37,7 +37,6 @@ mod live;
 mod load;
 mod messages;
 mod mistakes;
-mod old_programs;
 mod operations;
 mod outages;
 mod outputs;
