@@ -19,7 +19,7 @@ use crate::datoms::value::ValueType;
 use crate::novelty::{EventFlags, Layer, LayerView, Tuning};
 use crate::schema::{Cardinality, Schema, bootstrap};
 use crate::segment::Base;
-use retracted_ids::RetractedIds;
+pub(crate) use retracted_ids::RetractedIds;
 use schema_history::SchemaHistory;
 
 /// The data sources of a database value, and its view.

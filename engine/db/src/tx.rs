@@ -164,5 +164,6 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
         tempids: &resolved.entities,
         caller,
     })?;
+    revival::check_own_deletions(seen, &deletions.deleted, &directives, &places, caller.actor)?;
     Ok(body)
 }

@@ -1,16 +1,16 @@
 //! Finds retractions that no view shows, because their history is not kept.
 
-use std::sync::PoisonError;
+use std::sync::{MutexGuard, PoisonError};
 
 use super::Db;
+use super::log_ahead::LogAhead;
 use crate::Result;
 use crate::attribute_columns::Window;
 use crate::datoms::id::{EntityId, T};
 use crate::datoms::order::Index;
 use crate::novelty::SeekKey;
-
-/// The number of transactions after which the progress of a scan is saved, so that a cache miss repeats little.
-const TRANSACTIONS_PER_STEP: u64 = 1024;
+use crate::sources::RetractedIds;
+use crate::transaction::TxBody;
 
 impl Db {
     /// The t of the last retraction about `e` since the index root, with or without history.
@@ -25,20 +25,39 @@ impl Db {
         last
     }
 
-    /// Whether the log of the index root has a retraction about `e`, and no later excision of it. The first call reads
-    /// that log. Later calls, also on later roots, read only what has been added to it.
+    /// Reads the part of the index root's log that no value of this database has read for [`Db::has_logged_retraction`],
+    /// `batch` transactions at a time, while `proceed` accepts them. Returns true at its end.
     ///
     /// # Errors
     /// If the store fails.
-    pub(crate) fn has_logged_retraction(&self, e: EntityId) -> Result<bool> {
+    pub(crate) fn read_retractions(
+        &self,
+        batch: usize,
+        mut proceed: impl FnMut(&TxBody) -> bool,
+    ) -> Result<bool> {
         debug_assert!(!self.is_restricted(), "all callers share the result");
-        let mut ids = self.sources.indexed.retracted.lock().unwrap_or_else(PoisonError::into_inner);
-        while ids.last_read < self.base_t() {
-            let first = T(ids.last_read.0 + 1);
-            let last = T(ids.last_read.0 + TRANSACTIONS_PER_STEP).min(self.base_t());
-            self.visit_log(first, last, |datom| ids.read(datom))?;
-            ids.last_read = last;
+        let (first, end) = (self.retracted_ids().next(), T(self.base_t().0 + 1));
+        let mut ahead = LogAhead::new(false);
+        for start in (first.0..end.0).step_by(batch).map(T) {
+            ahead.advance(self, start, end);
+            for body in self.log(start, end, batch)? {
+                if !proceed(&body) {
+                    return Ok(false);
+                }
+                self.retracted_ids().read(&body);
+            }
         }
-        Ok(ids.contains(e))
+        Ok(true)
+    }
+
+    /// Whether the log of the index root has a retraction about `e`, and no later excision of it.
+    pub(crate) fn has_logged_retraction(&self, e: EntityId) -> bool {
+        let ids = self.retracted_ids();
+        debug_assert!(ids.next() > self.base_t(), "the caller has completed `read_retractions`");
+        ids.contains(e)
+    }
+
+    fn retracted_ids(&self) -> MutexGuard<'_, RetractedIds> {
+        self.sources.indexed.retracted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,17 +1,18 @@
 //! Rejects assertions about a deleted entity, which would bring it back with only those facts
 //! (docs/design/writing.md#deleted-entities).
 //!
-//! An entity is deleted if it has lost its last fact, and has not been excised since. An id that never had facts is not
+//! An entity is deleted if it has lost its last fact, and its history has not been excised since. An id that never had facts is not
 //! deleted, even if it is allocated or referred to.
 
 use std::cell::OnceCell;
 use std::ops::Bound;
 
-use annals_edn::{Error, Subcode};
+use annals_edn::{Code, Dialect, Error, Subcode};
+use rustc_hash::FxHashSet;
 
 use crate::Result;
-use crate::database::Db;
 use crate::database::recording::unrecorded;
+use crate::database::{Actor, Db};
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, Partition, T};
@@ -21,7 +22,8 @@ use crate::schema::bootstrap::attr;
 use crate::tx::ahead::check_each;
 use crate::tx::directives::Directives;
 use crate::tx::places::FactPlaces;
-use crate::tx::revert::may_have_dropped_facts;
+use crate::tx::refusal::attribute_name;
+use crate::tx::revert::{log_scans, may_have_dropped_facts};
 use crate::tx::settle::NewEntities;
 
 /// From this many entities on, one scan first tests whether all of their ids are unused, as in an import.
@@ -79,6 +81,43 @@ pub(super) fn check(
     })
 }
 
+/// Rejects an assertion about one of the entities that the same transaction has `deleted`.
+///
+/// # Errors
+/// `DATOMS_CONFLICT`.
+pub(super) fn check_own_deletions(
+    db: &Db,
+    deleted: &FxHashSet<EntityId>,
+    directives: &Directives,
+    places: &FactPlaces,
+    sender: Option<&Actor>,
+) -> Result<()> {
+    if deleted.is_empty() {
+        return Ok(());
+    }
+    for facts in places.facts().chunk_by(|x, y| x.e == y.e) {
+        let e = facts[0].e;
+        // The deletion of an unused id retracts nothing.
+        let is_deleted = deleted.contains(&e) && facts.iter().any(|fact| !fact.added);
+        if !is_deleted || directives.revived.contains(&e) {
+            continue;
+        }
+        let mut assertions = facts.iter().filter(|fact| fact.added);
+        let Some(fact) =
+            assertions.find(|fact| places.paths().dialect_at(fact.place, sender) == Dialect::Native)
+        else {
+            continue;
+        };
+        let name = attribute_name(db, fact.a);
+        let message = format!("the transaction deletes entity {e}, but also asserts {name} for it");
+        let error = Error::new(Code::DatomsConflict, message).with("entity", e).with("attribute", name).hint(
+            format!("omit one of the two; to keep the id with only the new facts, add [:db/revive {e}]"),
+        );
+        return Err(places.paths().placed(db, error, fact.place, Some(fact.a)));
+    }
+    Ok(())
+}
+
 fn has_retraction(datoms: &[Datom], e: EntityId) -> bool {
     let start = datoms.partition_point(|datom| datom.e < e);
     datoms[start..].iter().take_while(|datom| datom.e == e).any(|datom| !datom.added)
@@ -106,11 +145,20 @@ fn was_deleted(db: &Db, e: EntityId, drops_history: bool) -> Result<bool> {
     let retracted = match last_indexed_retraction(db, e)? {
         Some(t) => t,
         // The log has accounted for the excisions up to the root, so only later ones count.
-        None if drops_history && db.has_logged_retraction(e)? => T(db.base_t().0 + 1),
+        None if drops_history && has_logged_retraction(db, e)? => T(db.base_t().0 + 1),
         None => return Ok(false),
     };
     let excisions = db.referrers_through(e, |a| matches!(a, attr::EXCISE | attr::EXCISE_PARTS))?;
-    Ok(excisions.iter().all(|(.., excised)| *excised < retracted))
+    if excisions.iter().all(|(.., excised)| *excised < retracted) {
+        return Ok(true);
+    }
+    // An excision of only some attributes or older values leaves the record of the deletion.
+    Ok(db.options().keep_history && has_rows(&db.history(), &Range::entity(e))?)
+}
+
+fn has_logged_retraction(db: &Db, e: EntityId) -> Result<bool> {
+    log_scans::read_retractions(db)?;
+    Ok(db.has_logged_retraction(e))
 }
 
 /// The t of the last retraction about `e` in the novelty or the history.

@@ -1,8 +1,9 @@
 //! Searches the log for facts that the indexes have dropped, without occupying the writer.
 //!
-//! A scan reads every transaction since the reverted one. A writer reads only a short part of it. If that is not enough,
-//! the evaluation fails and leaves its scans in [`LogScans`]. The writer then runs them on another thread, and evaluates the
-//! request again. Committed transactions never change, so that evaluation reads only those that have followed.
+//! A revert reads every transaction since the reverted one, and a write to an id without facts reads those that no earlier
+//! such write has. A writer reads only a short part of that. If it is not enough, the evaluation fails and leaves its scans in
+//! [`LogScans`]. The writer then runs them on another thread, and evaluates the request again. Committed transactions never
+//! change, so that evaluation reads only those that have followed.
 //!
 //! The public [`crate::Context`] cannot have another field, so an evaluation finds its scans in a thread-local variable.
 
@@ -31,6 +32,8 @@ thread_local! {
 #[derive(Default)]
 pub struct LogScans {
     scans: Vec<LogScan>,
+    /// whether it also needs [`Db::read_retractions`], whose progress the database keeps
+    reads_retractions: bool,
     /// whether the last evaluation failed for lack of them
     is_needed: bool,
     /// the number of runs since the last new scan
@@ -95,6 +98,9 @@ impl LogScans {
         let mut scans = self.scans.iter_mut().filter(|scan| scan.incarnation == committed.incarnation());
         let advance = |scan: &mut LogScan| scan.advance(committed, LOG_BATCH, |_| !is_cancelled()).map(drop);
         self.failure = scans.try_for_each(advance).err();
+        if self.reads_retractions && self.failure.is_none() {
+            self.failure = committed.read_retractions(LOG_BATCH, |_| !is_cancelled()).err();
+        }
     }
 
     /// Finishes `scan` within `budget`, or else records it and finds nothing. `db` may be speculative, so no progress on it
@@ -103,10 +109,7 @@ impl LogScans {
         self.failure.take().map_or(Ok(()), Err)?;
         let known = self.scans.iter().find(|known| known.covers(&scan));
         let (is_new, mut rest) = (known.is_none(), known.unwrap_or(&scan).clone());
-        let is_affordable = |body: &TxBody| {
-            *budget = budget.saturating_sub(if body.t == scan.t { 0 } else { 1 + body.datoms.len() as u64 });
-            *budget > 0
-        };
+        let is_affordable = |body: &TxBody| spend(budget, if body.t == scan.t { 0 } else { cost(body) });
         if rest.advance(db, 1, is_affordable)? {
             return Ok(rest.found);
         }
@@ -117,6 +120,34 @@ impl LogScans {
         }
         Ok(Vec::new())
     }
+
+    /// As [`LogScans::finish`], for [`Db::read_retractions`].
+    fn finish_retractions(&mut self, db: &Db, budget: &mut u64) -> Result<()> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        if db.read_retractions(1, |body| spend(budget, cost(body)))? {
+            return Ok(());
+        }
+        (self.is_needed, self.reads_retractions) = (true, true);
+        Err(waiting())
+    }
+}
+
+fn cost(body: &TxBody) -> u64 {
+    1 + body.datoms.len() as u64
+}
+
+/// Returns whether some of `budget` is left.
+fn spend(budget: &mut u64, amount: u64) -> bool {
+    *budget = budget.saturating_sub(amount);
+    *budget > 0
+}
+
+fn waiting() -> Error {
+    Error::new(Code::Overloaded, "the transaction is waiting for a scan of the log")
+}
+
+fn cancelled() -> Error {
+    Error::new(Code::Cancelled, "the scan of the log was cancelled")
 }
 
 /// Runs `evaluate`, whose scans of the log fail with `CANCELLED` soon after `is_cancelled` returns true.
@@ -144,8 +175,23 @@ pub(super) fn ended_older_facts(db: &Db, t: T, entities: FxHashSet<EntityId>) ->
         };
         match scan.advance(db, LOG_BATCH, |_| !is_cancelled.is_some_and(|is_cancelled| is_cancelled()))? {
             true => Ok(scan.found),
-            false => Err(Error::new(Code::Cancelled, "the scan of the log was cancelled")),
+            false => Err(cancelled()),
         }
+    })
+}
+
+/// Completes [`Db::read_retractions`].
+///
+/// # Errors
+/// As [`ended_older_facts`] and [`check_complete`].
+pub(in crate::tx) fn read_retractions(db: &Db) -> Result<()> {
+    SCOPE.with_borrow_mut(|scope| {
+        let is_complete = match scope {
+            Some(Scope::Writer(scans, budget)) => return scans.finish_retractions(db, budget),
+            Some(Scope::Reader(is_cancelled)) => db.read_retractions(LOG_BATCH, |_| !is_cancelled())?,
+            None => db.read_retractions(LOG_BATCH, |_| true)?,
+        };
+        if is_complete { Ok(()) } else { Err(cancelled()) }
     })
 }
 
@@ -153,7 +199,7 @@ pub(super) fn ended_older_facts(db: &Db, t: T, entities: FxHashSet<EntityId>) ->
 /// `OVERLOADED`, which the writer does not deliver, if a scan was too long for it.
 pub(in crate::tx) fn check_complete() -> Result<()> {
     match SCOPE.with_borrow(|scope| matches!(scope, Some(Scope::Writer(scans, _)) if scans.is_needed)) {
-        true => Err(Error::new(Code::Overloaded, "the revert is waiting for a scan of the log")),
+        true => Err(waiting()),
         false => Ok(()),
     }
 }

@@ -102,9 +102,24 @@ impl Model {
             })
             .collect();
         let after = self.after(&facts)?;
+        let has = |e: u64, sign: bool| facts.iter().any(|(fact, added)| fact.0 == e && *added == sign);
+        if self.deleted(forms).into_iter().any(|e| has(e, false) && has(e, true)) {
+            return Err(Code::DatomsConflict);
+        }
         let gone = self.facts.difference(&after).map(|fact| (fact.clone(), false));
         let come = after.difference(&self.facts).map(|fact| (fact.clone(), true));
         Ok(gone.chain(come).collect())
+    }
+
+    /// The entities that `forms` delete, with their components.
+    fn deleted(&self, forms: &[Form]) -> BTreeSet<u64> {
+        let mut deleted = BTreeSet::new();
+        for form in forms {
+            if let Form::RetractEntity(e) = form {
+                self.retract_entity(*e, &mut BTreeSet::new(), &mut deleted);
+            }
+        }
+        deleted
     }
 
     fn held(&self, e: u64, ident: &str) -> Vec<String> {

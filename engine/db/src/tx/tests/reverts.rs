@@ -208,6 +208,18 @@ fn only_data_without_history_needs_the_later_log_which_is_scanned_outside_the_wr
 }
 
 #[test]
+fn the_log_is_searched_for_a_deletion_once_and_outside_the_writer() {
+    let world = long_after_deletions(false, ["[]", "[]"]);
+    let decide = |e: u64| world.decide(&format!("[{{:db/id {e} :p/age 1}}]")).map(drop);
+    let cancelled = with_cancellable_scans(|| true, || decide(1));
+    assert_eq!(cancelled.map_err(|error| error.code()), Err(Code::Cancelled));
+    let (deleted, runs) = in_writer(&world, || decide(1));
+    assert_eq!((deleted.unwrap_err().subcode(), runs), (Some(Subcode::EntityNotFound), 1));
+    let (unused, runs) = in_writer(&world, || decide(4));
+    assert_eq!((unused.is_ok(), runs), (true, 0));
+}
+
+#[test]
 fn a_writer_reads_what_was_committed_after_the_scan() {
     let options = Options { keep_history: false, ..Options::default() };
     let mut world = world_of(options, &["[{:db/id 1 :p/age 1 :p/nick :a}]", "[[:db/retract 1 :p/nick]]"]);

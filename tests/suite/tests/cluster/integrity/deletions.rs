@@ -93,6 +93,36 @@ async fn an_excision_a_revert_and_revive_make_an_id_writable() {
 }
 
 #[tokio::test]
+async fn an_excision_of_some_attributes_does_not_undo_a_deletion() {
+    let shop = Shop::new().await;
+    shop.commit("[{:db/id 501 :order/total 1 :order/visits 1} {:db/id 502 :order/visits 1}]").await;
+    shop.commit("[[:db/retractEntity 501] [:db/add 502 :order/visits 2]]").await;
+    let excision = |e| format!("{{:db/excise {e} :db.excise/attrs [:order/visits]}}");
+    shop.commit(&format!("[{} {}]", excision(501), excision(502))).await;
+    shop.rejects("[{:db/id 501 :order/visits 3}]", NOT_FOUND).await;
+    shop.commit("[{:db/id 502 :order/visits 3}]").await;
+    shop.index().await;
+    shop.rejects("[{:db/id 501 :order/visits 3}]", NOT_FOUND).await;
+}
+
+#[tokio::test]
+async fn an_edit_in_the_deleting_transaction_leaves_no_remnant() {
+    let shop = Shop::new().await;
+    shop.commit(r#"[{:db/id 1 :order/number 1 :order/lines [{:db/id 11 :part/name "tea"}]}]"#).await;
+    for edit in [
+        "{:db/id 1 :order/total 5}",
+        "[:db/add [:order/number 1] :order/total 5]",
+        "[:db/add 11 :order/total 5]",
+    ] {
+        shop.rejects(&format!("[[:db/retractEntity 1] {edit}]"), "DATOMS_CONFLICT").await;
+    }
+    shop.commit("[[:db/retractEntity 1] [:db/revive 1] {:db/id 1 :order/total 5}]").await;
+    shop.commit("[[:db/retractEntity 2] {:db/id 2 :order/total 6}]").await;
+    assert_eq!(shop.values(":order/total").await, "[5 6]");
+    assert_eq!(shop.values(":order/number").await, "[]");
+}
+
+#[tokio::test]
 async fn a_former_ident_and_a_later_write_do_not_revive() {
     let shop = Shop::new().await;
     shop.commit("[{:db/ident :status/open} {:db/id 500 :order/total 1}]").await;
