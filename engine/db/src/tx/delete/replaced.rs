@@ -7,6 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{Deletions, Links, Retractions};
 use crate::Result;
 use crate::database::Db;
+use crate::database::recording::unrecorded;
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId, Partition};
 use crate::datoms::value::Value;
@@ -50,6 +51,8 @@ struct Ownership {
     ended: FxHashSet<Link>,
     /// those that it retracts explicitly
     detached: FxHashSet<Link>,
+    /// the components of `detached`
+    detached_parts: FxHashSet<EntityId>,
     /// the components that it asserts an owner for
     attached: FxHashSet<EntityId>,
 }
@@ -83,6 +86,8 @@ impl Deletions {
         }
         let mut retractions = Retractions::new(&mut resolved.facts, caller, limits);
         let mut causes = FxHashMap::default();
+        // A hidden owner keeps its component too.
+        let whole = if db.is_restricted() { unrecorded(&db.unrestricted()) } else { db.clone() };
         // A shared component is a candidate again whenever one of its owners is deleted.
         while !level.is_empty() {
             let mut candidates = std::mem::take(&mut level);
@@ -90,8 +95,8 @@ impl Deletions {
             candidates.compact().sort_by_key(|candidate| candidate.link.part);
             candidates.dedup_by_key(|candidate| candidate.link.part);
             let hint = |candidate: &Candidate| drop(Links::read(db, db.schema(), candidate.link.part));
-            each(db, candidates, hint, |Candidate { link, cause }| {
-                if self.deleted.contains(&link.part) || self.has_owner(db, link.part, &ownership)? {
+            each(db, candidates, hint, |candidate @ Candidate { link, cause }| {
+                if self.deleted.contains(&link.part) || self.has_owner(&whole, &candidate, &ownership)? {
                     return Ok(());
                 }
                 causes.insert(link.part, cause);
@@ -150,19 +155,45 @@ impl Deletions {
             ownership.ended.insert(link);
             if !self.patches.contains(&fact.place) {
                 ownership.detached.insert(link);
+                ownership.detached_parts.insert(link.part);
             }
         }
         ownership
     }
 
-    /// Whether `part` keeps one of the owners that it had before the transaction.
-    fn has_owner(&self, db: &Db, part: EntityId, ownership: &Ownership) -> Result<bool> {
+    /// Whether the component of `candidate` keeps an owner that is not one of its own components, as it can be in a cycle.
+    fn has_owner(&self, db: &Db, candidate: &Candidate, ownership: &Ownership) -> Result<bool> {
+        let part = candidate.link.part;
+        let mut unvisited = self.remaining_links(db, part, ownership)?;
+        if unvisited.is_empty() {
+            return Ok(false);
+        }
+        // The direct and indirect owners, each with its components among them.
+        let mut owners: FxHashMap<EntityId, Vec<EntityId>> = FxHashMap::from_iter([(part, Vec::new())]);
+        while let Some(Link { owner, part: owned, .. }) = unvisited.pop() {
+            if !owners.contains_key(&owner) {
+                let links = self.remaining_links(db, owner, ownership)?;
+                let is_detached = ownership.detached_parts.contains(&owner);
+                if links.is_empty() || is_detached || ownership.keeps(owner, candidate.cause) {
+                    return Ok(true);
+                }
+                unvisited.extend(links);
+            }
+            owners.entry(owner).or_default().push(owned);
+        }
+        let mut own = vec![part];
+        while let Some(e) = own.pop() {
+            own.extend(owners.remove(&e).unwrap_or_default());
+        }
+        Ok(!owners.is_empty())
+    }
+
+    /// The references from the owners of `part` that the transaction does not end.
+    fn remaining_links(&self, db: &Db, part: EntityId, ownership: &Ownership) -> Result<Vec<Link>> {
         let owners = db.referrers_through(part, |a| is_component(db.schema(), a))?;
-        Ok(owners.into_iter().any(|(a, owner, _)| {
-            owner != part
-                && !self.deleted.contains(&owner)
-                && !ownership.ended.contains(&Link { owner, a, part })
-        }))
+        let mut links = Vec::from_iter(owners.into_iter().map(|(a, owner, _)| Link { owner, a, part }));
+        links.retain(|link| !self.deleted.contains(&link.owner) && !ownership.ended.contains(link));
+        Ok(links)
     }
 
     /// Deletes the component of `link`, and returns the references to its own components.
@@ -191,10 +222,14 @@ impl Link {
 impl Ownership {
     /// False if the transaction itself gives a reason to keep the component.
     fn may_delete(&self, Candidate { link, cause }: &Candidate) -> bool {
-        let is_permanent = matches!(link.part.partition(), Partition::DB | Partition::TX);
+        !self.detached.contains(link) && !self.keeps(link.part, *cause)
+    }
+
+    /// Whether `cause` cannot delete `e`, whichever of its owners remain.
+    fn keeps(&self, e: EntityId, cause: Replacement) -> bool {
+        let is_permanent = matches!(e.partition(), Partition::DB | Partition::TX);
         // Components can form a cycle that leads back to the entity which is being updated.
-        let is_updated = link.part == cause.link.owner;
-        !(is_permanent || is_updated || self.detached.contains(link) || self.attached.contains(&link.part))
+        is_permanent || e == cause.link.owner || self.attached.contains(&e)
     }
 }
 

@@ -59,6 +59,36 @@ async fn a_shared_component_is_deleted_with_its_last_owner() {
 }
 
 #[tokio::test]
+async fn a_cycle_of_components_does_not_keep_itself() {
+    for (more_links, expected) in [
+        ("[:db/add 11 :part/parts 11]", "cdz"),
+        ("[:db/add 12 :part/parts 11]", "cdz"),
+        ("[:db/add 12 :part/parts 11] [:db/add 19 :part/parts 12]", "abcdz"),
+        ("[:db/add 19 :part/parts 19] [:db/add 19 :part/parts 11]", "abcdz"),
+        ("[:db/add 12 :part/parts 19] [:db/add 19 :part/parts 12]", "cd"),
+    ] {
+        let shop = shop_with_order().await;
+        shop.commit(&format!("[{more_links}]")).await;
+        shop.commit("[[:db/patch 1 {:order/address nil}]]").await;
+        assert_eq!(parts(&shop).await, expected, "{more_links}");
+    }
+}
+
+#[tokio::test]
+async fn a_hidden_owner_keeps_its_component() {
+    let folder = Folder::serving(&["--memory"]);
+    let shop = Shop::create(folder.client(), Default::default()).await;
+    shop.commit(
+        r#"[{:db/id 1 :shop/public true :order/address {:db/id 11 :part/name "a" :shop/public true}}
+            {:db/id 2 :order/address 11}]"#,
+    )
+    .await;
+    let ann = shop.under_policy(&folder, "ann", "(shop/public? ?e)").await;
+    ann.commit("[[:db/patch 1 {:order/address nil}]]").await;
+    assert_eq!(parts(&shop).await, "a");
+}
+
+#[tokio::test]
 async fn the_deletion_follows_checked_references_and_rejects_edits() {
     let (shop, replace) = (shop_with_order().await, "[[:db/add 1 :order/address 19]]");
     shop.rejects(r#"[[:db/add 1 :order/address 19] [:db/add 12 :db/doc "late"]]"#, "DATOMS_CONFLICT").await;
