@@ -6,10 +6,12 @@
 //! - [`stale`] runs a call again if an earlier form has changed what it read.
 //! - [`overlaps`] finds the changes that several parts of the transaction make, and that would merge into one.
 //!
-//! [`branch`] holds the database value for such runs, and [`conflict`] has the errors.
+//! [`branch`] holds the database value for such runs, [`numbers`] prepares those of a call with numbered tempids, and
+//! [`conflict`] has the errors.
 
 mod branch;
 mod conflict;
+mod numbers;
 mod overlaps;
 mod stale;
 
@@ -117,6 +119,7 @@ impl Calls {
             || reads_tempid.get()
             || self.has_repeated_rows
             || !expansion.updates.is_empty()
+            || call.args.iter().any(|arg| numbers::has_negative(arg, &|_| true))
         {
             self.logged.push(LoggedCall {
                 place: call.place,
@@ -155,6 +158,12 @@ impl Evaluated<'_> {
     /// The innermost call that has returned the form at `place`.
     fn owner(&self, place: Place) -> Option<Place> {
         self.places.paths().calls(place).next().map(|(call, _)| call)
+    }
+
+    /// Whether an argument of `call` contains a negative number that the transaction uses as a tempid.
+    fn has_numbered_tempid(&self, call: &LoggedCall) -> bool {
+        let is_tempid = |number: &Edn| self.tempids.get(number).is_some();
+        self.tempids.temps.has_numbers() && call.args.iter().any(|arg| numbers::has_negative(arg, &is_tempid))
     }
 
     fn is_many(&self, a: AttrId) -> bool {

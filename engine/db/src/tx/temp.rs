@@ -110,6 +110,11 @@ impl Temps {
         temp
     }
 
+    /// Whether some tempid is a negative number.
+    pub(super) fn has_numbers(&self) -> bool {
+        !self.numbers.is_empty()
+    }
+
     /// Records `name` as a tempid of the transaction itself.
     pub(super) fn own(&mut self, name: &Arc<str>) {
         if !self.own.contains(name) {

@@ -95,6 +95,20 @@ const FUNCTIONS: &str = r#"[
  {:db/ident :f/add-at
   :db/fn {:params [?e ?t] :require [{:where [[(basis-t $) ?t]]}] :where [[?e :account/balance ?n] [(inc ?n) ?m]]
           :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/batch
+  :db/fn {:params [?batch]
+          :where [[(get ?batch :transfers) [[?from ?to ?amount]]] [?from :account/balance ?a] [(- ?a ?amount) ?a2]
+                  [?to :account/balance ?b] [(+ ?b ?amount) ?b2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:db/add ?to :account/balance ?b2]]}}
+ {:db/ident :f/visit-all
+  :db/fn {:params [?all] :where [[(identity ?all) [?no ...]] [?e :account/no ?no] [?e :account/balance ?n] [(inc ?n) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/add-all
+  :db/fn {:params [[[?e ?by]]] :where [[(get-else $ ?e :account/balance 0) ?n] [(+ ?n ?by) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
+ {:db/ident :f/add-by-subquery
+  :db/fn {:params [?e] :where [[(q [:find ?n . :in $ ?e :where [(get-else $ ?e :account/balance 0) ?n]] $ ?e) ?n] [(inc ?n) ?m]]
+          :tx [[:db/add ?e :account/balance ?m]]}}
  {:db/ident :f/refer :db/fn {:params [?e] :tx [{:line/account ?e}]}}
  {:db/ident :p/visible? :db/fn {:params [?e] :where [(or [?e :slot/hour] [?e :account/no])]}}]"#;
 
@@ -186,6 +200,8 @@ fn rows_are_told_apart_however_the_query_finds_them() {
         "[:f/each [[1 2 30] [1 2 30]]]",
         "[:f/pay 1 [2 3] 30]",
         "[:f/charge [{:payer 1 :item 1} {:payer 1 :item 2}]]",
+        "[:f/batch {:transfers [[1 2 30] [1 2 30]]}]",
+        "[:f/visit-all [1 2 1]]",
         "[:f/post-by-rule]",
         "[:f/count-lines]",
         "[:f/add-at 1 4] [:f/add-at 1 4]",
@@ -214,8 +230,23 @@ fn different_results_for_one_value_name_both_calls() {
 
 #[test]
 fn a_tempid_that_resolves_to_an_existing_entity_is_not_read_as_empty() {
-    let error = rejection(&bank(), r#"[:f/add "it" 1] {:db/id "it" :account/no 1}"#);
-    assert_eq!(error.hint_text(), Some("pass a lookup ref instead of the tempid"));
+    for forms in [
+        r#"[:f/add "it" 1] {:db/id "it" :account/no 1}"#,
+        "[:f/add-all [[2 1] [-1 1]]] {:db/id -1 :account/no 1}",
+        "{:db/id -1 :account/no 1} [:f/add-by-subquery -1]",
+    ] {
+        let error = rejection(&bank(), forms);
+        assert_eq!(error.hint_text(), Some("pass a lookup ref instead of the tempid"), "{forms}");
+    }
+    let twice = rejection(&bank(), "[:f/add-all [[-1 1]]] [:f/add-by-subquery -1]");
+    assert_eq!(twice.detail("other"), Some("[0 :f/add-all 0 :account/balance]"));
+}
+
+#[test]
+fn a_list_that_a_clause_binds_must_still_be_a_list() {
+    for forms in [r#"[:f/visit-all "12"]"#, "[:f/visit-all 1]", "[:f/batch {:transfers [[1 2 30] nil]}]"] {
+        assert_eq!(rejection(&bank(), forms).code_info().name, "FUNCTION_FAILED", "{forms}");
+    }
 }
 
 #[test]
@@ -236,6 +267,10 @@ fn calls_that_lose_nothing_commit_together() {
         ),
         ("[:f/add 1 5] [:f/stamp 1]", "[:f/add 1 5]"),
         ("{:db/id \"new\" :account/no 7} [:f/add \"new\" 5]", "{:account/no 7 :account/balance 5}"),
+        ("{:db/id -1 :account/no 7} [:f/add-all [[-1 5]]]", "{:account/no 7 :account/balance 5}"),
+        ("{:db/id -1 :account/no 2} [:f/add-all [[1 -1]]]", "[:f/add 1 -1]"),
+        ("[:f/batch {:transfers [[1 2 30] [3 4 30]]}]", "[:f/transfers [[1 2 30] [3 4 30]]]"),
+        ("[:f/visit-all #{1 2}] [:f/visit-all []] [:f/batch {}]", "[:f/visits [1 2]]"),
         ("[:f/open 7]", "{:account/no 7 :account/balance 5 :account/tags \"new\"}"),
         ("[:f/close 6]", "[:db/retractEntity 6]"),
         ("[:f/order 1 [5 6 7]]", "[:f/add 1 1]"),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn};
 
+use super::numbers::Unseen;
 use super::{Evaluated, LoggedCall};
 use crate::Result;
 use crate::database::Db;
@@ -14,6 +15,10 @@ use crate::transaction::TxBody;
 use crate::tx::functions::{Fuel, TempidLookup};
 use crate::tx::refusal::ends_the_stage;
 use crate::tx::settle;
+
+/// How many times the transaction's fuel the repeated runs can use. A call runs up to four times more, and may find more
+/// rows after the earlier forms.
+pub(super) const FUEL_FACTOR: u64 = 5;
 
 /// A private branch of db-before with some of the transaction's datoms.
 pub(super) struct Branch<'a> {
@@ -66,19 +71,29 @@ impl<'a> Branch<'a> {
 
     /// Whether `call` returns something else if it sees this branch, and the entities of its tempids.
     pub(super) fn changes_result(&self, call: &LoggedCall, fuel: &Fuel) -> Result<bool> {
-        let original = self.run(self.tx.db, call, &|_| None, fuel)?;
-        Ok(original != self.run(&self.db, call, &|tempid| self.tx.tempids.get(tempid), fuel)?)
+        let original = self.run(self.tx.db, call, &call.args, &|_| None, fuel)?;
+        if original != self.run(&self.db, call, &call.args, &|tempid| self.tx.tempids.get(tempid), fuel)? {
+            return Ok(true);
+        }
+        if !self.tx.has_numbered_tempid(call) {
+            return Ok(false);
+        }
+        let (mut args, mut unseen) = (call.args.clone(), Unseen::default());
+        args.iter_mut().for_each(|arg| unseen.resolve(arg, self.tx.tempids));
+        let without_facts = self.run(&self.db.filtered(Arc::new(unseen)), call, &args, &|_| None, fuel)?;
+        Ok(without_facts != self.run(&self.db, call, &args, &|_| None, fuel)?)
     }
 
-    /// The tx-data of `call`, or `None` if it fails.
+    /// The tx-data of the function of `call` for `args`, or `None` if it fails.
     fn run(
         &self,
         db: &Db,
         call: &LoggedCall,
+        args: &[Edn],
         entity_of: TempidLookup<'_>,
         fuel: &Fuel,
     ) -> Result<Option<Edn>> {
-        match self.tx.caller.repeat(db, &call.function, &call.args, entity_of, fuel) {
+        match self.tx.caller.repeat(db, &call.function, args, entity_of, fuel) {
             Err(error) if error.code() == Code::FuelExhausted => Err(error.hint(
                 "the calls read what earlier forms change, so each runs again; split the transaction, or make their \
                  queries more selective",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::branch::Branch;
+use super::branch::{Branch, FUEL_FACTOR};
 use super::{BuiltInRead, Calls, Evaluated, LoggedCall, conflict};
 use crate::Result;
 use crate::datoms::id::{AttrId, EntityId};
@@ -113,7 +113,7 @@ fn updates_of<'c>(
 fn check_merged_rows(tx: &Evaluated<'_>, call: &LoggedCall, merged: &[MergedRows]) -> Result<()> {
     let values: FxHashSet<_> = merged.iter().map(|rows| (rows.e, rows.a)).collect();
     let branch = Branch::new(tx).after(values.iter().flat_map(|(e, a)| tx.datoms(*e, *a)))?;
-    if branch.changes_result(call, &tx.caller.fuel.times(2))? {
+    if branch.changes_result(call, &tx.caller.fuel.times(FUEL_FACTOR))? {
         return Err(conflict::merged_rows(tx, merged[0].places, merged[0].a));
     }
     Ok(())

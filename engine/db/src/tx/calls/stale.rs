@@ -6,7 +6,7 @@
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
-use super::branch::Branch;
+use super::branch::{Branch, FUEL_FACTOR};
 use super::{Calls, Evaluated, LoggedCall, conflict};
 use crate::Result;
 use crate::database::changes_everything;
@@ -15,9 +15,6 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::reads::{Read, Region, value_hash};
 use crate::tx::paths::{Order, Place};
-
-/// Each call runs twice more, and may find more rows after the earlier forms.
-const FUEL_FACTOR: u64 = 3;
 
 /// A datom of the transaction, and the first form that causes it.
 struct Change<'a> {
@@ -45,7 +42,10 @@ pub(super) fn check(calls: &Calls, tx: &Evaluated<'_>) -> Result<()> {
         let order = tx.order(call.place);
         let is_changed = |read: &Read| index.has_change_before(read, order);
         // A query does not read an attribute that does not exist yet.
-        tx.creates_attributes || call.reads_tempid || calls.reads[call.reads.clone()].iter().any(is_changed)
+        tx.creates_attributes
+            || call.reads_tempid
+            || tx.has_numbered_tempid(call)
+            || calls.reads[call.reads.clone()].iter().any(is_changed)
     };
     let suspects = Vec::from_iter(calls.logged.iter().filter(may_be_stale));
     if suspects.is_empty() {

@@ -9,7 +9,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 use super::ask::BodyQuery;
 use super::predicate::without_states;
 use super::template::variables;
-use super::updates::{DataFlow, TemplateUpdate, is_list_binding};
+use super::updates::{DataFlow, TemplateUpdate, is_list_binding, with_positions};
 use crate::syntax::parse::{is_blank, variable};
 
 const KEYS: [&str; 11] =
@@ -97,11 +97,12 @@ impl Body {
         let names_states = plain.is_some() && plain.as_ref() != clauses;
         let ask = match &mut kind {
             FunctionKind::Transaction(made) => {
-                let flow = DataFlow::new(&params, clauses.and_then(Edn::as_seq).unwrap_or_default(), rules);
+                let written = clauses.and_then(Edn::as_seq).unwrap_or_default();
                 let mut columns = made.row.clone();
-                made.updates = flow.updates(&made.forms, &mut columns);
+                made.updates = DataFlow::new(&params, written, rules).updates(&made.forms, &mut columns);
+                let clauses = clauses.map(|_| with_positions(written, &columns));
                 let asks = clauses.is_some() || !columns.is_empty();
-                asks.then(|| BodyQuery::rows_of(&columns, &params, rules, clauses))
+                asks.then(|| BodyQuery::rows_of(&columns, &params, rules, clauses.as_ref()))
             }
             FunctionKind::Query => {
                 let entry = |key: &str| Some((Edn::keyword(key), parts.get(key)?.clone()));

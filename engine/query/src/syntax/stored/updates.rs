@@ -3,6 +3,7 @@
 //! If two rows compute one of them for the same entity, their equal writes would merge. This module only describes what
 //! tells such rows apart. The transaction decides whether they collide.
 
+mod positions;
 mod routes;
 
 use annals_edn::{Edn, Keyword, Node, Symbol};
@@ -11,6 +12,8 @@ use super::body::FunctionParam;
 use super::link::calls_unknown;
 use super::template::variables;
 use crate::syntax::parse::{is_blank, variable};
+use positions::position_variable;
+pub(super) use positions::with_positions;
 pub(crate) use routes::Route;
 
 /// A computed value in one form of a template. Variables are columns of the rows of the function's query.
@@ -52,6 +55,8 @@ struct Derivation {
     outputs: Vec<Symbol>,
     /// the outputs that tell its rows apart, if it can return several
     distinguishing: Vec<Symbol>,
+    /// a variable that the query can use for the position of a row, if the rows are the elements of a list
+    position: Option<Symbol>,
     /// a superset of the attributes that it reads, in which `None` stands for all
     attributes: Vec<Option<Keyword>>,
 }
@@ -88,10 +93,10 @@ impl<'a> DataFlow<'a> {
         let mut flow =
             DataFlow { params, lookups: Vec::new(), derivations: Vec::new(), selected: Vec::new() };
         let mut compound = Vec::new();
-        for clause in clauses {
+        for (index, clause) in clauses.iter().enumerate() {
             match clause.as_seq().unwrap_or_default() {
                 [call, binding] if call.as_seq().is_some() && is_call(call) => {
-                    flow.add_call(call, binding, rules)
+                    flow.add_call(call, binding, position_variable(index, clause), rules)
                 }
                 [call] if call.as_seq().is_some() => {}
                 [head, ..] if is_operator(head) => compound.push(clause),
@@ -110,7 +115,7 @@ impl<'a> DataFlow<'a> {
             let mut distinguishing = exported_variables(clause);
             distinguishing.retain(|var| !inputs.contains(var));
             let attributes = attributes_in(clause, rules);
-            flow.derivations.push(Derivation { inputs, outputs, distinguishing, attributes });
+            flow.derivations.push(Derivation { inputs, outputs, distinguishing, position: None, attributes });
         }
         flow
     }
@@ -128,7 +133,7 @@ impl<'a> DataFlow<'a> {
         }
     }
 
-    fn add_call(&mut self, call: &'a Edn, binding: &'a Edn, rules: Option<&Edn>) {
+    fn add_call(&mut self, call: &'a Edn, binding: &'a Edn, position: Option<Symbol>, rules: Option<&Edn>) {
         let parts = call.as_seq().unwrap_or_default();
         if let ([name, _, entity, attribute, _], Some(value)) = (parts, variable(binding))
             && is_symbol(name, "get-else")
@@ -145,6 +150,7 @@ impl<'a> DataFlow<'a> {
             inputs: parts.iter().filter_map(variable).cloned().collect(),
             outputs: variables_of(binding),
             distinguishing: if is_list_binding(binding) { variables_of(binding) } else { Vec::new() },
+            position,
             attributes: attributes_in(&Edn::vector(vec![call.clone()]), rules.filter(|_| takes_rules)),
         });
     }
@@ -213,9 +219,13 @@ impl<'a> DataFlow<'a> {
         self.params.iter().find(|param| param.vars.contains(var))
     }
 
-    /// The position in the list that binds `var`, if it is a parameter of that kind.
-    fn position_of(&self, var: &Symbol) -> Option<&'a Symbol> {
-        self.param_of(var)?.position.as_ref()
+    /// The position in the list that binds `var`, if a parameter or a clause of that kind does.
+    fn position_of(&self, var: &Symbol) -> Option<&Symbol> {
+        if let Some(param) = self.param_of(var) {
+            return param.position.as_ref();
+        }
+        let mut binding = self.derivations.iter().filter(|derivation| derivation.outputs.contains(var));
+        binding.find_map(|derivation| derivation.position.as_ref())
     }
 
     /// Adds what `var` is computed from. `in_form` has the variables of the form that writes the result.
@@ -230,7 +240,7 @@ impl<'a> DataFlow<'a> {
         operands.lookups.extend(self.lookups.iter().filter(|lookup| lookup.value == var));
         for derivation in self.derivations.iter().filter(|derivation| derivation.outputs.contains(var)) {
             operands.attributes.extend(derivation.attributes.iter().cloned());
-            operands.sources.extend(&derivation.distinguishing);
+            operands.sources.extend(derivation.distinguishing.iter().chain(&derivation.position));
             for input in &derivation.inputs {
                 // How the query finds the entity that is updated does not matter.
                 if !derivation.attributes.is_empty() && in_form.contains(input) {

@@ -9,7 +9,7 @@ use super::{DataFlow, column_of};
 
 /// The shortest way from one input to an entity.
 pub(crate) struct Route {
-    /// the template's variables on the way, and the position in the input if that is a list
+    /// the template's variables on the way, and the positions in the lists on it
     pub(crate) columns: Vec<usize>,
     /// whether the input is a single value
     pub(crate) starts_at_scalar: bool,
@@ -49,11 +49,10 @@ impl DataFlow<'_> {
         }
         let route = |start: usize| {
             let way = std::iter::successors(Some(start), |at| reached[*at].next).take_while(|at| *at > 0);
-            let position = self.position_of(reached[start].var).map(|var| column_of(var, columns));
-            Route {
-                columns: way.filter_map(in_template).chain(position).collect(),
-                starts_at_scalar: position.is_none(),
-            }
+            let mut on_the_way = Vec::from_iter(way.clone().filter_map(in_template));
+            let positions = way.chain([start]).filter_map(|at| self.position_of(reached[at].var));
+            on_the_way.extend(positions.map(|position| column_of(position, columns)));
+            Route { columns: on_the_way, starts_at_scalar: self.position_of(reached[start].var).is_none() }
         };
         found.into_iter().map(route).collect()
     }
