@@ -3,8 +3,9 @@
 //!
 //! A replacement is checked by `[:db/cas e a base value]`. That cannot retract, so a retraction is checked by the pair
 //! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values. That pair
-//! would detach a component, and so prevent its deletion. An empty patch checks instead that the component still exists.
+//! would detach a component, so one that a patch removes has [`REMOVE_COMPONENT`] as the second operation.
 
+use annals_db::internal::REMOVE_COMPONENT;
 use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value};
 use annals_edn::{Code, Error};
 use annals_wire::db::value_to_wire;
@@ -19,12 +20,18 @@ use crate::forms::{self, keyword, vector};
 use crate::ids::Ids;
 use crate::v1::{Conflict, Edit};
 
+/// The operation that retracts a value, which `is_replaced` if it is a component that must not be detached.
+pub(crate) fn retraction(is_replaced: bool) -> &'static str {
+    if is_replaced { REMOVE_COMPONENT } else { "db/retract" }
+}
+
 /// The checks of one change from `base`, which may be nil, to `value`.
 pub(crate) fn of_change(
     e: wire::Value,
     attribute: &Keyword,
     base: wire::Value,
     value: Option<wire::Value>,
+    is_replaced: bool,
 ) -> Vec<wire::Value> {
     let form = |operation: &str, values: Vec<wire::Value>| {
         vector(
@@ -33,7 +40,7 @@ pub(crate) fn of_change(
     };
     match value {
         Some(value) => vec![form("db/cas", vec![base, value])],
-        None => vec![form("db/retract", Vec::new()), form("db/retract", vec![base])],
+        None => vec![form("db/retract", Vec::new()), form(retraction(is_replaced), vec![base])],
     }
 }
 
@@ -53,12 +60,6 @@ pub(crate) fn of_prediction(
         if same.iter().all(|datom| replacements.cause(datom)) {
             return None;
         }
-        if let [old] = same
-            && let Value::Ref(part) = old.v
-            && replacements.contains(old)
-        {
-            return ids.name(part).is_none().then(|| vec![of_existence(forms::entity(part))]);
-        }
         let base =
             same.iter().find(|datom| !datom.added).map_or_else(nil, |old| value_to_wire(old.v.as_ref()));
         let value = same.iter().find(|datom| datom.added).map(|new| {
@@ -66,19 +67,10 @@ pub(crate) fn of_prediction(
             let own = body.tempids.iter().find(|(_, e)| ids.name(*e).is_some() && new.v == Value::Ref(*e));
             own.map_or_else(|| value_to_wire(new.v.as_ref()), |(name, _)| forms::string(name.to_string()))
         });
-        Some(of_change(forms::entity(e), &attribute.ident, base, value))
+        let is_replaced = same.iter().any(|datom| replacements.contains(datom));
+        Some(of_change(forms::entity(e), &attribute.ident, base, value, is_replaced))
     };
     body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
-}
-
-/// The check that the component `part` still exists.
-pub(crate) fn of_existence(part: wire::Value) -> wire::Value {
-    vector(vec![keyword("db/patch"), part, forms::map(Vec::new())])
-}
-
-/// Whether the form `check` is from [`of_existence`].
-pub(crate) fn is_of_existence(check: &wire::Value) -> bool {
-    forms::items(check).first() == Some(&keyword("db/patch"))
 }
 
 /// Whether the form `check` compares a value. The others guard and remove a draft.

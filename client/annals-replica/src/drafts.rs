@@ -4,7 +4,7 @@
 //! Queries on the database therefore do not see it. Its view is the database with the edits as one speculation, and its
 //! commit is one transaction under the committer's rights. An entity that a draft creates is a tempid.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value, ValueRef};
@@ -114,8 +114,7 @@ impl<'a> Draft<'a> {
 
     /// `db` with the edits, and the datoms that they add and retract.
     pub(crate) fn view(&self, db: &Db, predictor: &mut Predictor) -> Result<(Db, Arc<TxBody>)> {
-        // A patch would fail if its entity is outside the scopes.
-        let forms = self.forms(db, |edit| edit.is_patch() && edit.has_value_in(db));
+        let forms = self.effective().flat_map(Edit::forms).collect();
         let body = predictor.evaluate(db, forms, db.last_instant(), |tempid| (DRAFTS, tempid.clone()))?;
         Ok((db.fork().apply(&body)?, body))
     }
@@ -129,7 +128,7 @@ impl<'a> Draft<'a> {
         let mut added: Vec<wire::Value> = self.effective().flat_map(|edit| edit.checks(db)).collect();
         added.extend([vector(guard.collect())].into_iter().chain(discard(self.name)));
         let checks = added.len() as u32;
-        let values = self.forms(db, Edit::is_patch).into_iter().chain(added).collect();
+        let values = self.effective().flat_map(Edit::forms).chain(added).collect();
         let draft = self.revision_id().filter(|tx| queue.contains(*tx)).map(|tx| v1::ExpectedDraft {
             name: self.name.to_owned(),
             revision: forms::id_bytes(tx),
@@ -224,40 +223,6 @@ impl<'a> Draft<'a> {
         edits
     }
 
-    /// The forms that make the edits on `db`. `is_patch` selects those that become patches.
-    fn forms(&self, db: &Db, is_patch: impl Fn(&Edit) -> bool) -> Vec<wire::Value> {
-        let (mut all, mut patched) = (Vec::new(), BTreeSet::new());
-        for edit in self.effective() {
-            if !is_patch(edit) {
-                all.extend(edit.forms());
-            } else if patched.insert((edit.entity.to_string(), edit.attribute.as_str())) {
-                let rest = self.remaining(db, edit).map_or_else(annals_wire::value::nil, vector);
-                let patch = map(vec![(edit.attribute.as_str(), rest)]);
-                all.push(vector(vec![keyword("db/patch"), from_edn(&edit.entity), patch]));
-            }
-        }
-        all
-    }
-
-    /// The components in `db` that no edit removes from the entity and attribute of `edit`, if it has cardinality many.
-    fn remaining(&self, db: &Db, edit: &Edit) -> Option<Vec<wire::Value>> {
-        let attribute =
-            db.schema().attribute_of(&edit.attribute).filter(|it| it.cardinality == Cardinality::Many)?;
-        let Node::Long(id) = edit.entity.node else { return None };
-        let is_same = |other: &&Edit| {
-            other.attribute == edit.attribute && matches!(other.entity.node, Node::Long(e) if e == id)
-        };
-        let removed: BTreeSet<String> =
-            self.effective().filter(is_same).map(|it| it.base.to_string()).collect();
-        // A replica reads only memory, so this does not fail.
-        let values = db.values(EntityId::from_long(id)?, attribute.id).ok()?;
-        let kept = values.into_iter().filter_map(|(value, _)| match value {
-            Value::Ref(part) if !removed.contains(&part.as_long().to_string()) => Some(forms::entity(part)),
-            _ => None,
-        });
-        Some(kept.collect())
-    }
-
     fn revision_id(&self) -> Option<u128> {
         if let Some(Value::Uuid(tx)) = &self.revision { Some(tx.bits()) } else { None }
     }
@@ -300,16 +265,9 @@ impl Edit {
         Ok(Edit { entity: entity.clone(), attribute, base: base.clone(), value: value.clone(), detaches })
     }
 
-    /// Whether it removes a component without detaching it, which only a patch can do.
-    fn is_patch(&self) -> bool {
-        self.value.is_nil() && self.detaches == Some(false)
-    }
-
-    /// Whether `db` has a value of the attribute for the entity.
-    fn has_value_in(&self, db: &Db) -> bool {
-        let e = self.entity.as_long().and_then(EntityId::from_long);
-        let field = e.zip(db.schema().attribute_of(&self.attribute));
-        field.is_some_and(|(e, attribute)| db.values(e, attribute.id).is_ok_and(|values| !values.is_empty()))
+    /// Whether it ends the reference to a component without detaching it.
+    fn is_replacement(&self) -> bool {
+        self.detaches == Some(false)
     }
 
     fn forms(&self) -> Vec<wire::Value> {
@@ -318,7 +276,7 @@ impl Edit {
             vector(vec![keyword(operation), from_edn(&self.entity), attribute, from_edn(value)])
         };
         if self.value.is_nil() {
-            vec![form("db/retract", &self.base)]
+            vec![form(checks::retraction(self.is_replacement()), &self.base)]
         } else if self.detaches == Some(true) {
             vec![form("db/retract", &self.base), form("db/add", &self.value)]
         } else {
@@ -332,11 +290,14 @@ impl Edit {
         if !is_one || !matches!(self.entity.node, Node::Long(_)) {
             return Vec::new();
         }
-        if self.is_patch() {
-            return vec![checks::of_existence(from_edn(&self.base))];
-        }
         let value = (!self.value.is_nil()).then(|| from_edn(&self.value));
-        checks::of_change(from_edn(&self.entity), &self.attribute, from_edn(&self.base), value)
+        checks::of_change(
+            from_edn(&self.entity),
+            &self.attribute,
+            from_edn(&self.base),
+            value,
+            self.is_replacement(),
+        )
     }
 }
 

@@ -15,7 +15,7 @@ use rustc_hash::FxHashMap;
 use crate::confirmed::SCRATCH_COUNTER;
 use crate::ids::Ids;
 use crate::queue::{Entry, Queue, never_created};
-use crate::{Result, checks, forms};
+use crate::{Result, forms};
 
 /// Evaluates transactions, and gives their new entities provisional ids.
 pub(crate) struct Predictor {
@@ -150,10 +150,7 @@ impl Prediction {
         queue: &Queue,
         predictor: &mut Predictor,
     ) -> Result<Arc<TxBody>> {
-        let mut forms = self.forms_of(entry, queue)?;
-        // Only the writer knows whether a component exists, because it can be outside the scopes.
-        let added = forms.split_off(forms.len().saturating_sub(entry.stored.checks as usize));
-        forms.extend(added.into_iter().filter(|check| !checks::is_of_existence(check)));
+        let forms = self.forms_of(entry, queue)?;
         // The time in a UUIDv7 makes every replay alike.
         predictor.evaluate(&self.db, forms, (entry.id >> 80) as i64, |tempid| (entry.id, tempid.clone()))
     }

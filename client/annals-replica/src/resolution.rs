@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use annals_db::identify::{entid, keyword};
+use annals_db::internal::REMOVE_COMPONENT;
 use annals_db::{AttrId, Cardinality, Db, EntityId, Keyword};
 use annals_edn::{Edn, Node};
 use annals_wire::db::tx_data;
@@ -107,7 +108,7 @@ impl<'a> Filter<'a> {
         };
         let operation = parts.first().and_then(keyword);
         match (operation.as_ref().map_or("", Keyword::as_str), parts) {
-            ("db/add" | "db/retract" | "db/cas" | "db.fn/cas", [_, e, a, values @ ..]) => {
+            ("db/add" | "db/retract" | "db/cas" | "db.fn/cas" | REMOVE_COMPONENT, [_, e, a, values @ ..]) => {
                 let e = self.entity(e);
                 (e.is_some() || self.keeps_other()) && self.keeps_field(e, a, values)
             }

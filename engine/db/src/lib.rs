@@ -89,6 +89,7 @@ pub mod internal {
     pub use crate::segment::simulated::SimulatedRemote;
     pub use crate::segment::succession::{Succession, leaves_of};
     pub use crate::text::words::without_case_and_accents;
+    pub use crate::tx::REMOVE_COMPONENT;
     pub use crate::tx::revert::log_scans::{LogScans, with_cancellable_scans};
 
     /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.

@@ -54,6 +54,10 @@ pub use limits::Limits;
 pub use principal::recorded_principal;
 pub use sequence::Sequence;
 
+/// The operation with which a replica retracts one component as a patch would. No retraction of that reference in the same
+/// transaction then detaches it, so the replica can add those that check it (docs/design/replica.md).
+pub const REMOVE_COMPONENT: &str = "annals.replica/remove";
+
 /// The inputs of an evaluation, other than the database value.
 pub struct Context<'a> {
     /// the current time, in milliseconds since 1970; raised to the last `:db/txInstant` if it is earlier

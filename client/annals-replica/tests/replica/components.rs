@@ -1,6 +1,6 @@
 //! A checked transaction and a draft do to components what the same transaction does online.
 
-use annals_edn::Edn;
+use annals_edn::{Code, Edn};
 use annals_replica::v1::draft_command::Command;
 use annals_replica::v1::input::Input;
 use annals_replica::v1::{DraftCommand, Empty, Transact};
@@ -22,21 +22,30 @@ fn ranks(server: &Server) -> String {
     server.query("[:find (sum ?rank) . :where [_ :step/rank ?rank]]").to_string()
 }
 
+fn server_after(setup: &str) -> Server {
+    let server = server_with_a_task();
+    server.commit(SCHEMA);
+    server.commit("[{:step/rank 100}]");
+    server.commit(setup);
+    server
+}
+
+fn send(tab: &mut Tab, data: &str, is_draft: bool) {
+    if is_draft {
+        run(tab, Command::Create(from_edn(&Edn::map(Vec::new()))));
+        tab.transact(data, Transact { draft: "plan".to_owned(), ..Transact::default() }).unwrap();
+        run(tab, Command::Commit(Empty {}));
+    } else {
+        tab.transact(data, Transact { checked: true, ..Transact::default() }).unwrap();
+    }
+}
+
 /// Asserts that `data`, sent after `setup` as a checked transaction or in a draft, leaves steps whose ranks add up to `sum`.
 fn assert_leaves(setup: &str, data: &str, sum: &str) {
     for is_draft in [false, true] {
-        let server = server_with_a_task();
-        server.commit(SCHEMA);
-        server.commit("[{:step/rank 100}]");
-        server.commit(setup);
+        let server = server_after(setup);
         let mut tab = device(&server);
-        if is_draft {
-            run(&mut tab, Command::Create(from_edn(&Edn::map(Vec::new()))));
-            tab.transact(data, Transact { draft: "plan".to_owned(), ..Transact::default() }).unwrap();
-            run(&mut tab, Command::Commit(Empty {}));
-        } else {
-            tab.transact(data, Transact { checked: true, ..Transact::default() }).unwrap();
-        }
+        send(&mut tab, data, is_draft);
         tab.sync();
         assert!(tab.take_outcomes().iter().all(Option::is_none), "{data}, draft: {is_draft}");
         assert_eq!(ranks(&server), sum, "{data}, draft: {is_draft}");
@@ -62,4 +71,29 @@ fn a_patch_deletes_components_outside_the_scopes() {
     let setup = r#"[{:task/code "a" :task/step {:step/rank 1} :task/steps [{:step/rank 2} {:step/rank 4}]}]"#;
     assert_leaves(setup, r#"[[:db/patch [:task/code "a"] {:task/step nil}]]"#, "106");
     assert_leaves(setup, r#"[[:db/patch [:task/code "a"] {:task/steps [{:step/rank 8}]}]]"#, "109");
+}
+
+#[test]
+fn a_removal_conflicts_with_a_component_that_was_set_meanwhile() {
+    for is_draft in [false, true] {
+        let server = server_after(r#"[{:task/code "a" :task/step {:step/rank 1}}]"#);
+        let mut tab = device(&server);
+        send(&mut tab, r#"[[:db/patch [:task/code "a"] {:task/step nil}]]"#, is_draft);
+        server.commit(
+            r#"[[:db/retract [:task/code "a"] :task/step] {:task/code "a" :task/step {:step/rank 2}}]"#,
+        );
+        tab.sync();
+        assert_eq!(tab.take_outcomes().pop(), Some(Some(Code::CasFailed)), "draft: {is_draft}");
+        assert_eq!(ranks(&server), "103", "draft: {is_draft}");
+    }
+}
+
+#[test]
+fn a_draft_keeps_the_components_that_were_added_meanwhile() {
+    let server = server_after(r#"[{:task/code "a" :task/steps [{:step/rank 1}]}]"#);
+    let mut tab = device(&server);
+    send(&mut tab, r#"[[:db/patch [:task/code "a"] {:task/steps []}]]"#, true);
+    server.commit(r#"[{:task/code "a" :task/steps [{:step/rank 2}]}]"#);
+    tab.sync();
+    assert_eq!(ranks(&server), "102");
 }

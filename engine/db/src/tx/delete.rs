@@ -47,6 +47,8 @@ pub(super) struct Deletions {
     is_cascading: bool,
     /// the positions of the patches that remove components
     patches: FxHashSet<Place>,
+    /// the references that [`super::REMOVE_COMPONENT`] ends
+    removals: FxHashSet<replaced::Link>,
 }
 
 /// Adds retractions to the facts of a resolved transaction, with the checks that stated ones get.

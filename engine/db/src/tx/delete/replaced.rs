@@ -22,7 +22,7 @@ use crate::tx::settle::NewEntities;
 
 /// A reference from an owner to a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Link {
+pub(super) struct Link {
     owner: EntityId,
     a: AttrId,
     part: EntityId,
@@ -63,6 +63,16 @@ impl Deletions {
         self.patches.insert(place);
     }
 
+    /// Records that every retraction of this reference is like that of a patch.
+    pub(in crate::tx) fn note_removal(&mut self, owner: EntityId, a: AttrId, part: EntityId) {
+        self.removals.insert(Link { owner, a, part });
+    }
+
+    /// Whether the retraction of `link` at `place` replaces the component instead of detaching it.
+    fn is_replacing(&self, link: Link, place: Place) -> bool {
+        self.patches.contains(&place) || self.removals.contains(&link)
+    }
+
     /// Adds the deletions of replaced components to `resolved`. `db` is the part of db-before that the caller can read.
     pub(super) fn delete_replaced(
         &mut self,
@@ -79,7 +89,7 @@ impl Deletions {
         let mut level = Vec::new();
         for cause in replacements {
             // Only Annals has patches, so they have no other result to be compatible with.
-            let is_patch = self.patches.contains(&cause.place);
+            let is_patch = self.is_replacing(cause.link, cause.place);
             if is_patch || resolved.paths.dialect_at(cause.place, caller.actor) == Dialect::Native {
                 level.push(Candidate { link: cause.link, cause });
             }
@@ -127,7 +137,7 @@ impl Deletions {
             let is_single = schema.attribute(fact.a).is_some_and(|it| it.cardinality == Cardinality::One);
             if fact.added && is_single {
                 assignments.push(Replacement { link, place: fact.place });
-            } else if !fact.added && self.patches.contains(&fact.place) {
+            } else if !fact.added && self.is_replacing(link, fact.place) {
                 found.push(Replacement { link, place: fact.place });
             }
         }
@@ -153,7 +163,7 @@ impl Deletions {
                 continue;
             }
             ownership.ended.insert(link);
-            if !self.patches.contains(&fact.place) {
+            if !self.is_replacing(link, fact.place) {
                 ownership.detached.insert(link);
                 ownership.detached_parts.insert(link.part);
             }

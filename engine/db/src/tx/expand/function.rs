@@ -10,6 +10,7 @@ use crate::datoms::value::Value;
 use crate::identify::show;
 use crate::schema::bootstrap::{self, attr};
 use crate::schema::{Attribute, Cardinality, TupleKind};
+use crate::tx::REMOVE_COMPONENT;
 use crate::tx::functions::ident_of;
 use crate::tx::op::{Object, Subject};
 use crate::tx::refusal::show_value;
@@ -31,6 +32,7 @@ impl Expander<'_> {
             ("db/revive", _) => self.revive(form, args),
             ("db/reuse-name", _) => self.reuse_name(form, args),
             ("db/checked", _) => self.checked(form, args),
+            (REMOVE_COMPONENT, [_, _, _]) => self.remove_component(form, args),
             ("db/cas" | "db.fn/cas", [e, a, old, new]) => self.compare_and_swap(e, a, old, new),
             ("db/retractEntity" | "db.fn/retractEntity", [e]) => self.retract_entity(e),
             ("db/cas" | "db.fn/cas" | "db/retractEntity" | "db.fn/retractEntity", _) => {

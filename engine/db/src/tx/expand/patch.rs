@@ -7,6 +7,7 @@ use super::function::is_composite;
 use super::map::is_key;
 use crate::Result;
 use crate::datoms::id::EntityId;
+use crate::datoms::value::ValueRef;
 use crate::identify::show;
 use crate::schema::Cardinality;
 use crate::tx::guard::any_fact;
@@ -29,6 +30,17 @@ impl Expander<'_> {
             }
         }
         self.nesting -= 1;
+        Ok(())
+    }
+
+    /// [`crate::tx::REMOVE_COMPONENT`], with the arguments of a retraction.
+    pub(super) fn remove_component(&mut self, form: &Edn, args: &[Edn]) -> Result<()> {
+        self.assertion(form, args, false)?;
+        let a = self.attribute(&args[1])?.id;
+        let (owner, part) = (self.existing_subject(&args[0])?, self.existing_subject(&args[2])?);
+        if self.db.holds(owner, a, &ValueRef::Ref(part))?.is_some() {
+            self.deletions.note_removal(owner, a, part);
+        }
         Ok(())
     }
 
