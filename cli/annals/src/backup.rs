@@ -27,8 +27,10 @@ pub mod restore;
 pub mod restore_all;
 pub mod restore_rules;
 mod run;
+pub mod served;
 pub mod source;
 pub mod standalone;
+pub mod succession;
 pub mod upload;
 pub mod verify;
 

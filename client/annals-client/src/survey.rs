@@ -40,12 +40,12 @@ impl Client {
     ///
     /// # Errors
     /// `UNREACHABLE`, also without a majority of the transactors.
-    pub async fn committed_databases(&self) -> Result<Option<Vec<v1::DatabaseInfo>>> {
+    pub async fn committed_databases(&self) -> Result<Option<v1::ListDatabasesResponse>> {
         let list = |channel, request| async move {
             databases(channel).list_databases(linearizable(request)).await.map(if_confirmed)
         };
         let (pool, request) = (&self.shared.transactors, v1::ListDatabasesRequest {});
-        Ok(retry_each(pool, STATUS_TIMEOUT, CATCH_UP_TIMEOUT, &request, list).await?.map(|all| all.databases))
+        retry_each(pool, STATUS_TIMEOUT, CATCH_UP_TIMEOUT, &request, list).await
     }
 
     /// Like [`Client::committed_databases`], for one database.

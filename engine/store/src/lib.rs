@@ -102,7 +102,7 @@ pub mod internal {
     pub use crate::ownership::{LeaderMark, OwnerFiles, RootFile};
     pub use crate::probe::check_disk_cache;
     pub use crate::repair::{register_root, repair, serve_all};
-    pub use crate::restored::{is_restored_at, restored_incarnation};
+    pub use crate::restored::{AncestorTag, is_restored_at, restored_incarnation};
     pub use crate::standalone::log::load::{base_of_load, load};
     pub use crate::transfer::{has_all, reachable, stored_anywhere};
 }

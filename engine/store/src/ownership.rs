@@ -66,6 +66,22 @@ impl OwnerFiles {
         Ok((names.iter().filter_map(|name| LeaderMark::parse(name)).collect(), conflict))
     }
 
+    /// The marks of the other clusters in the store, sorted by their file names.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn marks_of_others(&self) -> Result<Vec<LeaderMark>> {
+        let mut names = self.store.backend.names(OWNERS)?;
+        names.sort_unstable();
+        let mut marks = Vec::new();
+        for (cluster, file) in names.iter().filter_map(|name| name.split_once('/')) {
+            if !self.directory.ends_with(cluster) {
+                marks.extend(LeaderMark::parse(file));
+            }
+        }
+        Ok(marks)
+    }
+
     /// Writes a mark.
     ///
     /// # Errors

@@ -85,7 +85,7 @@ impl Api {
         let is_visible = |name: &str| caller.scope().includes(name) && self.peer.selects(name);
         let visible = all.databases.into_iter().filter(|info| is_visible(&info.name));
         let bare = |info| v1::DatabaseInfo { lineage: Bytes::new(), root_hash: Bytes::new(), ..info };
-        Ok(v1::ListDatabasesResponse { databases: visible.map(bare).collect() })
+        Ok(v1::ListDatabasesResponse { databases: visible.map(bare).collect(), log_index: 0 })
     }
 
     /// Returns this peer's current basis of a database, or the last reported one if it is not loaded.
@@ -135,7 +135,8 @@ impl Api {
 }
 
 fn listing(caller: &Caller, visible: Vec<v1::DatabaseInfo>) -> v1::ListDatabasesResponse {
-    v1::ListDatabasesResponse { databases: visible.into_iter().map(|info| redacted(caller, info)).collect() }
+    let databases = visible.into_iter().map(|info| redacted(caller, info)).collect();
+    v1::ListDatabasesResponse { databases, log_index: 0 }
 }
 
 pub(super) fn info(caller: &Caller, database: &Database) -> v1::DatabaseInfo {

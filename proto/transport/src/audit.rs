@@ -103,6 +103,7 @@ fn describe(change: &Change) -> String {
         Change::RemoveGrant(name) => format!("remove grant {name}"),
         Change::RevokeCertificate(certificate) => format!("revoke certificate {}", certificate.serial),
         Change::RestrictCertificate(principal) => format!("restrict {principal} to its grants"),
+        Change::RecordRestore(_) => "record a restore of all databases".to_owned(),
         Change::TokenSecret(_) => "rotate token secret".to_owned(),
     }
 }

@@ -44,6 +44,7 @@ pub struct Rules {
     token_secret: Bytes,
     /// Keeps [`Rules::store_owner`] unchanged when the secret is rotated.
     fixed_store_owner: Option<u128>,
+    restored_from: Option<v1::RestoredBackup>,
     by_name: BTreeMap<Name, Arc<Rule>>,
     /// The ids of the keys, which are unique too.
     key_ids: BTreeSet<Arc<str>>,
@@ -104,6 +105,7 @@ impl Default for Rules {
             cluster_version: FIRST_VERSION,
             token_secret: Bytes::new(),
             fixed_store_owner: None,
+            restored_from: None,
             by_name: BTreeMap::new(),
             key_ids: BTreeSet::new(),
             bytes: 0,
@@ -155,6 +157,11 @@ impl Rules {
         })
     }
 
+    /// The [`Rules::store_owner`] of the cluster whose backup was last restored here in full.
+    pub(crate) fn predecessor(&self) -> Option<u128> {
+        self.restored_from.as_ref()?.cluster[..].try_into().ok().map(u128::from_be_bytes)
+    }
+
     /// Converts to the message for clients, which has no secret. O(rules).
     pub(crate) fn to_listing(&self) -> v1::AccessRules {
         let store_owner = match self.token_secret.is_empty() {
@@ -172,6 +179,7 @@ impl Rules {
             cluster_version: self.cluster_version,
             token_secret: self.token_secret.clone(),
             store_owner: self.fixed_store_owner.iter().flat_map(|owner| owner.to_be_bytes()).collect(),
+            restored_from: self.restored_from.clone(),
             ..v1::AccessRules::default()
         };
         for rule in self.by_name.values() {
@@ -192,6 +200,7 @@ impl Rules {
             cluster_version: supported(message.cluster_version)?,
             token_secret: message.token_secret,
             fixed_store_owner: message.store_owner[..].try_into().ok().map(u128::from_be_bytes),
+            restored_from: message.restored_from,
             ..Self::default()
         };
         let keys = message.keys.into_iter().map(Rule::Key);
@@ -222,6 +231,7 @@ impl Rules {
             return Err(Refusal::NotFinalized);
         }
         let (mut undo, secret, owner) = (Undo::new(), self.token_secret.clone(), self.store_owner());
+        let restored_from = self.restored_from.clone();
         let outcome = self.try_change(command, &mut undo);
         if outcome.is_ok() && self.token_secret != secret && self.cluster_version >= RECOVERY_VERSION {
             self.fixed_store_owner = Some(owner);
@@ -232,6 +242,7 @@ impl Rules {
             Err(_) => {
                 undo.into_iter().rev().for_each(|(name, rule)| drop(self.set(name, rule)));
                 self.token_secret = secret;
+                self.restored_from = restored_from;
             }
         }
         outcome
@@ -264,6 +275,9 @@ impl Rules {
                 self.create(Rule::Certificate(revoked.clone()), undo).unwrap_or(false)
             }
             Change::RestrictCertificate(principal) => self.put(Rule::Restriction(principal.clone()), undo),
+            Change::RecordRestore(backup) => {
+                self.restored_from.replace(backup.clone()).as_ref() != Some(backup)
+            }
             Change::TokenSecret(secret) => {
                 std::mem::replace(&mut self.token_secret, secret.clone()) != *secret
             }

@@ -6,10 +6,12 @@
 
 mod replay;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
+use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transport::auth::unguard_policy;
 use annals_wire::v1;
@@ -31,12 +33,14 @@ pub struct StoppedMember {
     pub number: u64,
     /// The last entry that was replayed. Of several members, the one with the greatest has the most recent history.
     pub log_end: LogPosition,
+    /// The index up to which the replayed entries are known to be committed.
+    pub committed_index: u64,
     /// The URL of the shared store that it last had all its indexes in, if it has recorded one.
     pub shared_store: Option<String>,
     /// Its databases, by name.
     pub databases: Vec<LoggedDatabase>,
     /// The names of the databases that an entry after the commit mark deletes.
-    pub uncommitted_deletions: Vec<String>,
+    pub uncommitted_deletions: BTreeMap<Incarnation, String>,
     /// The access rules as clients list them, without the token secret.
     pub rules: v1::AccessRules,
     /// Why the replay ended before the end of the log. Any database may then be missing transactions.
@@ -96,6 +100,7 @@ impl StoppedMember {
             cluster_id,
             number,
             log_end: replayed.end,
+            committed_index: replayed.committed_index,
             shared_store: read_shared_store(dir)?,
             databases: replayed.databases,
             uncommitted_deletions: replayed.uncommitted_deletions,

@@ -128,7 +128,11 @@ impl<E: Engine> DatabaseService for Service<E> {
         let visible = slots.iter().filter(|slot| caller.scope().includes(&slot.name));
         let mut databases: Vec<_> = visible.map(|slot| shown_to(&caller, slot.info())).collect();
         databases.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(Response::from_parts(metadata, v1::ListDatabasesResponse { databases }, Default::default()))
+        // The index reveals the activity of all databases.
+        let log_index =
+            if caller.scope().includes("*") { self.group.parts().raft.applied_index() } else { 0 };
+        let response = v1::ListDatabasesResponse { databases, log_index };
+        Ok(Response::from_parts(metadata, response, Default::default()))
     }
 
     async fn basis(&self, request: Request<v1::BasisRequest>) -> Result<Response<v1::BasisResponse>, Status> {

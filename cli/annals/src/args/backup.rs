@@ -43,6 +43,12 @@ pub enum BackupCommand {
         #[arg(long)]
         dry_run: bool,
     },
+    /// State that only operators can read a backup of release 0.3.0 or earlier, so that it may get the access rules
+    MarkPrivate {
+        /// The directory or URL of the backup
+        #[arg(value_name = "LOCATION")]
+        location: String,
+    },
 }
 
 #[derive(Args)]

@@ -70,7 +70,7 @@ impl Cluster {
     /// the call.
     pub(super) async fn databases(&self) -> Result<Vec<SourceDatabase>, Error> {
         if let Ok(Some(all)) = self.client.committed_databases().await {
-            return all.iter().map(|info| described(info, current_index(info))).collect();
+            return all.databases.iter().map(|info| described(info, current_index(info))).collect();
         }
         self.client.list_databases().await?.iter().map(|info| described(info, Index::Unknown)).collect()
     }

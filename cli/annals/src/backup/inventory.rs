@@ -1,20 +1,17 @@
 //! What the source of a copy has at one time: its identity, its databases and its access rules.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 use std::time::SystemTime;
 
 use annals_client::{Code, Error};
+use annals_db::Incarnation;
 use annals_db::segment::Hash;
-use annals_db::{Db, Incarnation, T};
-use annals_store::internal::is_self_contained;
-use annals_store::{CachedPort, Caches, RemoteSegments, Store, open_root};
-use annals_transactor::internal::StoppedMember;
+use annals_store::Store;
+use annals_transactor::internal::{LoggedDatabase, StoppedMember};
 use annals_wire::v1;
 
 use super::cluster::Cluster;
-use super::copy::{incarnation, root};
-use super::history::instant_of;
+use super::copy::incarnation;
 use super::manifest::{DatabaseRecord, DatabaseState, Manifest, RecordedRules};
 use crate::commands::access;
 
@@ -24,21 +21,26 @@ pub(super) struct Inventory {
     pub cluster: Option<String>,
     pub freshness: Freshness,
     pub databases: Vec<InventoryDatabase>,
-    /// Whether the t of each database is its last one, and not only one that it has reached.
-    pub has_last_t: bool,
+    /// Whether it is itself a copy. That may never have had a database, and records only a t that each has reached.
+    pub is_copy: bool,
     pub rules: Option<RecordedRules>,
     /// False if the source has data that is newer than `rules`.
     pub rules_are_current: bool,
+    /// The index in its cluster's log up to which it has every committed change, if that is known.
+    pub log_index: Option<u64>,
+    /// The databases that it does not have because of a deletion that may not have committed.
+    pub uncommitted_deletions: HashSet<Incarnation>,
+    pub predecessors: Vec<Predecessor>,
 }
 
-/// What it means that a source does not have a database.
+/// How recent the state of a source is.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Freshness {
-    /// It is deleted: the source has every change that has been acknowledged.
+    /// It has every change that has been acknowledged.
     Live,
-    /// It is deleted if it is older than this time, in milliseconds since 1970.
+    /// It is at least as recent as this time, in milliseconds since 1970.
     AsOf(i64),
-    /// Nothing, because the source may never have had it.
+    /// Unknown.
     Partial,
 }
 
@@ -46,15 +48,23 @@ pub(super) enum Freshness {
 pub(super) struct InventoryDatabase {
     pub incarnation: Incarnation,
     pub record: DatabaseRecord,
-    /// A root, if the source knows one without reading its store.
-    pub root: Option<Hash>,
+}
+
+/// The state of another cluster that a source has received in full.
+pub(super) struct Predecessor {
+    /// `None` if its backup has recorded no identity.
+    pub cluster: Option<String>,
+    pub as_of_ms: i64,
+    pub log_index: Option<u64>,
 }
 
 /// The identity of the cluster that has listed `rules`. A copy of its volumes has the same.
 pub fn cluster_identity(rules: &v1::AccessRules) -> Option<String> {
-    <[u8; 16]>::try_from(&rules.store_owner[..])
-        .ok()
-        .map(|owner| format!("{:032x}", u128::from_be_bytes(owner)))
+    identity_of(&rules.store_owner)
+}
+
+fn identity_of(owner: &[u8]) -> Option<String> {
+    <[u8; 16]>::try_from(owner).ok().map(|owner| format!("{:032x}", u128::from_be_bytes(owner)))
 }
 
 /// The rules in the form in which a backup stores them.
@@ -67,9 +77,9 @@ pub fn recorded(rules: v1::AccessRules) -> RecordedRules {
 impl Inventory {
     /// Requests the state of a running cluster.
     pub async fn of_cluster(Cluster { client, .. }: &Cluster) -> Result<Inventory, Error> {
-        let (freshness, all) = match client.committed_databases().await? {
-            Some(all) => (Freshness::Live, all),
-            None => (Freshness::Partial, client.list_databases().await?),
+        let (freshness, all, log_index) = match client.committed_databases().await? {
+            Some(all) => (Freshness::Live, all.databases, all.log_index),
+            None => (Freshness::Partial, client.list_databases().await?, 0),
         };
         let rules = match client.list_access().await {
             // The first release had no access rules.
@@ -77,26 +87,25 @@ impl Inventory {
             rules => rules?,
         };
         let mut inventory = Inventory::with_rules(rules, freshness);
+        inventory.log_index = (log_index > 0).then_some(log_index);
         for info in &all {
-            inventory.add(incarnation(info)?, &info.name, info.t, root(&info.root_hash).ok());
+            inventory.add(incarnation(info)?, &info.name, info.t, inventory.log_index);
         }
         Ok(inventory)
     }
 
-    /// The state of a member whose log was last written at `stopped_ms`.
-    pub fn of_member(member: &StoppedMember, stopped_ms: i64) -> Inventory {
+    /// The state of a stopped member. Its content dates it, because copying its files changes their times.
+    pub fn of_member(member: &StoppedMember) -> Inventory {
         let is_intact = member.log_damage.is_none();
-        let freshness = if is_intact { Freshness::AsOf(stopped_ms) } else { Freshness::Partial };
+        let changed_ms = |it: &LoggedDatabase| it.last_instant.max(it.incarnation.created().unwrap_or(0));
+        let as_of_ms = member.databases.iter().map(changed_ms).max().unwrap_or(0);
+        let freshness = if is_intact { Freshness::AsOf(as_of_ms) } else { Freshness::Partial };
         let mut inventory = Inventory::with_rules(member.rules.clone(), freshness);
         inventory.rules_are_current = is_intact;
+        inventory.log_index = Some(member.committed_index);
+        inventory.uncommitted_deletions = member.uncommitted_deletions.keys().copied().collect();
         for database in &member.databases {
-            let newest = database.roots.iter().max_by_key(|root| root.covers_t);
-            inventory.add(
-                database.incarnation,
-                &database.name,
-                database.t,
-                newest.map(|root| Hash(root.hash)),
-            );
+            inventory.add(database.incarnation, &database.name, database.t, Some(member.log_end.index));
         }
         inventory
     }
@@ -109,21 +118,28 @@ impl Inventory {
         let manifest = Manifest::read(store)?;
         let stored = store.databases()?.into_iter().map(|listed| {
             let name = listed.name.unwrap_or_else(|| listed.incarnation.to_hex());
-            (listed.incarnation, DatabaseRecord { name, cluster: None, state: DatabaseState::Current, t: 0 })
+            (listed.incarnation, DatabaseRecord::unclaimed(name))
         });
         let mut records: HashMap<Incarnation, DatabaseRecord> = stored.collect();
         records.extend(manifest.records().map(|(incarnation, record)| (incarnation, record.clone())));
-        let databases = records.into_iter().map(|(incarnation, record)| InventoryDatabase {
-            incarnation,
-            record,
-            root: None,
+        let databases =
+            records.into_iter().map(|(incarnation, record)| InventoryDatabase { incarnation, record });
+        // Only a successor could take over the source from the clusters whose rules it has.
+        let as_of_ms = manifest.as_of_ms.unwrap_or(0);
+        let predecessors = manifest.rules.keys().map(|cluster| Predecessor {
+            cluster: Some(cluster.clone()),
+            as_of_ms,
+            log_index: None,
         });
         Ok(Inventory {
             freshness: manifest.as_of_ms.map_or(Freshness::Partial, Freshness::AsOf),
             databases: databases.collect(),
-            has_last_t: false,
+            is_copy: true,
             rules: manifest.rules().cloned(),
             rules_are_current: manifest.rules_are_current,
+            log_index: manifest.log_index,
+            uncommitted_deletions: HashSet::new(),
+            predecessors: predecessors.collect(),
             cluster: manifest.cluster,
         })
     }
@@ -139,47 +155,43 @@ impl Inventory {
         for database in &all {
             let Some(newest) = database.last() else { continue };
             let t = store.last_t(database.incarnation, newest.t)?;
-            inventory.add(database.incarnation, &database.name, t.0, Some(newest.root));
+            inventory.add(database.incarnation, &database.name, t.0, None);
         }
         Ok(inventory)
     }
 
     fn with_rules(rules: v1::AccessRules, freshness: Freshness) -> Inventory {
+        let restored_from = rules.restored_from.iter();
+        let predecessors = restored_from
+            .map(|backup| Predecessor {
+                cluster: identity_of(&backup.cluster),
+                as_of_ms: backup.as_of_ms,
+                log_index: (backup.log_index > 0).then_some(backup.log_index),
+            })
+            .collect();
         let (cluster, rules) = (cluster_identity(&rules), Some(recorded(rules)));
         Inventory {
             cluster,
             freshness,
             databases: Vec::new(),
-            has_last_t: true,
+            is_copy: false,
             rules,
             rules_are_current: true,
+            log_index: None,
+            uncommitted_deletions: HashSet::new(),
+            predecessors,
         }
     }
 
-    fn add(&mut self, incarnation: Incarnation, name: &str, t: u64, root: Option<Hash>) {
+    fn add(&mut self, incarnation: Incarnation, name: &str, t: u64, created_by: Option<u64>) {
         let record = DatabaseRecord {
             name: name.to_owned(),
             cluster: self.cluster.clone(),
             state: DatabaseState::Current,
             t,
+            created_by,
         };
-        self.databases.push(InventoryDatabase { incarnation, record, root });
-    }
-
-    /// The [origin] of each database that may have been restored, whose index `segments` has. Blocks.
-    pub fn origins(&self, segments: Arc<RemoteSegments>) -> Result<Vec<i64>, Error> {
-        let port = Arc::new(CachedPort::fetched(segments, &Caches::default())?);
-        let mut origins = Vec::new();
-        for InventoryDatabase { incarnation, root, .. } in &self.databases {
-            if let Some(root) = root
-                && !is_self_contained(*incarnation)
-            {
-                origins.extend(origin(
-                    open_root(port.clone(), *incarnation, *root).map(|(base, _)| Db::open(base)),
-                )?);
-            }
-        }
-        Ok(origins)
+        self.databases.push(InventoryDatabase { incarnation, record });
     }
 }
 
@@ -189,21 +201,4 @@ fn standalone_identity(url: &str) -> String {
     let written = format.and_then(|file| file.modified().ok()?.duration_since(SystemTime::UNIX_EPOCH).ok());
     let identity = format!("{} {}", url.trim_end_matches('/'), written.unwrap_or_default().as_nanos());
     Hash::of(identity.as_bytes()).to_hex()[..32].to_owned()
-}
-
-/// The [origin] of each database in `store`. Blocks.
-pub(super) fn stored_origins(store: &Store) -> Result<Vec<i64>, Error> {
-    let origins = store.overlap(&store.list()?, |database| {
-        let Some(newest) = database.last() else { return Ok(None) };
-        origin(store.open_root(database.incarnation, newest.root).map(|(base, _)| Db::open(base)))
-    });
-    origins.into_iter().filter_map(Result::transpose).collect()
-}
-
-/// The commit time of the first transaction, which a restored database shares with its original. `None` if it is lost.
-fn origin(db: Result<Db, Error>) -> Result<Option<i64>, Error> {
-    match db.and_then(|db| instant_of(&db, T(1))) {
-        Err(error) if annals_db::layout::is_lost(&error) => Ok(None),
-        origin => origin,
-    }
 }

@@ -26,8 +26,12 @@ pub struct Manifest {
     pub cluster: Option<String>,
     /// When that cluster had these databases, in milliseconds since 1970. `None` before a copy of all databases.
     pub(super) as_of_ms: Option<i64>,
+    /// The log index that it had applied then, if its servers report one.
+    pub(super) log_index: Option<u64>,
     /// False if data has been copied since without its access rules, which may have changed.
     pub rules_are_current: bool,
+    /// Whether an earlier release has created the backup, and it is not known to be private since. Readers may reach it.
+    pub(super) may_be_served: bool,
     /// By incarnation, in hexadecimal.
     pub(super) databases: BTreeMap<String, DatabaseRecord>,
     /// By cluster. Those of a cluster stay when one that was restored from it takes over.
@@ -43,6 +47,15 @@ pub(super) struct DatabaseRecord {
     pub state: DatabaseState,
     /// The transaction up to which a finished copy has it.
     pub t: u64,
+    /// An index in the log of its cluster at which it existed. A later state without it has deleted it.
+    pub created_by: Option<u64>,
+}
+
+impl DatabaseRecord {
+    /// The record of a database that only an earlier release has copied.
+    pub fn unclaimed(name: String) -> DatabaseRecord {
+        DatabaseRecord { name, cluster: None, state: DatabaseState::Current, t: 0, created_by: None }
+    }
 }
 
 /// Whether a restore of all databases includes a database.
@@ -95,6 +108,14 @@ impl Manifest {
     pub(super) fn write(mut self, store: &Store) -> Result<(), Error> {
         self.format = FORMAT;
         store.put_manifest(&serde_json::to_string(&self).expect("a manifest is plain data"))
+    }
+
+    /// Whether a state of its cluster at this time and log index is at least as recent. The index is the better evidence.
+    pub(super) fn is_reached_by(&self, as_of_ms: i64, log_index: Option<u64>) -> bool {
+        match self.log_index.zip(log_index) {
+            Some((ours, theirs)) => ours <= theirs,
+            None => self.as_of_ms.is_none_or(|ours| ours <= as_of_ms),
+        }
     }
 
     /// The access rules that belong to the current databases.

@@ -53,11 +53,9 @@ struct Recovery<'a> {
     to: Destination,
 }
 
-/// Copies `member`, whose log was last written at `stopped_ms`, to the backup in `to`, which is created if necessary.
-/// Returns a result for each of its databases.
+/// Copies `member` to the backup in `to`, which is created if necessary. Returns a result for each of its databases.
 pub fn copy_all(
     member: &StoppedMember,
-    stopped_ms: i64,
     stores: &MemberStores,
     to: &Location,
     reporter: &Reporter,
@@ -65,9 +63,9 @@ pub fn copy_all(
     let directory = temporary_directory()?;
     let scratch = Store::own(directory.path(), stores.segments(None))?;
     location::create_if_missing(to, reporter)?;
-    let (databases, inventory) = (&member.databases, Inventory::of_member(member, stopped_ms));
+    let (databases, inventory) = (&member.databases, Inventory::of_member(member));
     let plan = CopyPlan::all(databases.iter().map(|database| (database.incarnation, T(database.t))));
-    Recorder::open(to)?.record(inventory, &plan, |inventory| inventory.origins(stores.segments(None)))?;
+    Recorder::open(to)?.record(inventory, &plan)?;
     let (transfer, done) = (reporter.start_transfer(), AtomicUsize::new(0));
     let to = Destination::open(to, stores.segments(Some(&scratch)), transfer.counter(), reporter.clone())?;
     let recovery = Recovery { stores, scratch, to };

@@ -1,7 +1,7 @@
-//! Keeps the manifest of a backup current, and keeps other clusters out of its location.
+//! Keeps the manifest of a backup current.
 //!
-//! The location is read before the source. Whatever a live source then does not have is deleted, and not newer. A source
-//! that is older than the manifest changes neither the rules nor the state of a database.
+//! The location is read before the source. Whatever a live source then does not have is deleted, and not newer. Any
+//! other source marks a database as deleted only if its content proves that.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,10 +9,10 @@ use annals_client::{Code, Error};
 use annals_db::{Incarnation, T};
 use annals_store::{Listed, Location, Store};
 
-use super::inventory::{Freshness, Inventory, InventoryDatabase, stored_origins};
+use super::inventory::{Freshness, Inventory, InventoryDatabase};
 use super::manifest::{DatabaseRecord, DatabaseState, Manifest, parse_incarnation};
-use super::restore_rules::missing_restrictions;
 use super::source::Source;
+use super::succession::Succession;
 use super::{blocking, location};
 use crate::point::now_ms;
 
@@ -48,19 +48,13 @@ impl CopyPlan {
 impl Source {
     /// Records the state of this source and `plan` in the existing backup in `to`. Fails if that belongs to another cluster.
     pub(super) async fn record(&self, to: &Location, plan: CopyPlan) -> Result<(), Error> {
-        let (source, to) = (self.clone(), to.clone());
+        let to = to.clone();
         let recorder = blocking(move || Recorder::open(&to)).await?;
         let inventory = match self.clone() {
             Source::Cluster(cluster) => Inventory::of_cluster(&cluster).await?,
             Source::Store(store) => blocking(move || Inventory::of_store(&store)).await?,
         };
-        blocking(move || {
-            recorder.record(inventory, &plan, |inventory| match &source {
-                Source::Cluster(_) => inventory.origins(source.segments()?),
-                Source::Store(store) => stored_origins(store),
-            })
-        })
-        .await
+        blocking(move || recorder.record(inventory, &plan)).await
     }
 }
 
@@ -71,27 +65,20 @@ impl Recorder {
         Ok(Recorder { location: location.clone(), store, manifest, stored })
     }
 
-    /// Updates the manifest. `origins` is called only if nothing else relates the source to the backup.
-    pub fn record(
-        self,
-        mut inventory: Inventory,
-        plan: &CopyPlan,
-        origins: impl FnOnce(&Inventory) -> Result<Vec<i64>, Error>,
-    ) -> Result<(), Error> {
-        if !self.knows(&inventory) {
-            self.expect_restored(&origins(&inventory)?)?;
-        }
+    /// Updates the manifest.
+    pub fn record(self, mut inventory: Inventory, plan: &CopyPlan) -> Result<(), Error> {
+        Succession::new(&self.location, &self.manifest, &self.stored, &inventory).expect_related()?;
         let mut manifest = self.manifest.clone();
+        manifest.may_be_served |= manifest == Manifest::default() && !self.stored.is_empty();
         manifest.identify(&mut inventory);
         let is_newer = self.is_newer(&manifest, &inventory)?;
         if plan.is_of_all {
-            self.expect_successor(&manifest, &inventory)?;
+            Succession::new(&self.location, &manifest, &self.stored, &inventory).expect_successor()?;
         }
         manifest.add_databases(&inventory, plan, &self.stored, is_newer);
-        if is_newer {
-            manifest.mark_absent(&inventory, plan, &self.stored);
-        }
+        manifest.mark_absent(&inventory, plan, &self.stored, is_newer);
         manifest.update_rules(&inventory, plan, is_newer);
+        manifest.expect_private(&self.location)?;
         let as_of_ms = match inventory.freshness {
             Freshness::Live => Some(now_ms()),
             Freshness::AsOf(time) => Some(time),
@@ -99,62 +86,11 @@ impl Recorder {
         };
         let is_first = manifest.as_of_ms.is_none();
         if plan.is_of_all && is_newer && (is_first || manifest != self.manifest) {
-            manifest.as_of_ms = as_of_ms;
+            // The time of a member is only a lower bound.
+            manifest.as_of_ms = as_of_ms.max(manifest.as_of_ms);
+            manifest.log_index = inventory.log_index;
         }
         if manifest == self.manifest { Ok(()) } else { manifest.write(&self.store) }
-    }
-
-    /// Whether the backup is empty, records the cluster of the source, or has one of its databases.
-    fn knows(&self, inventory: &Inventory) -> bool {
-        let recorded = self.manifest.databases.values().map(|record| &record.cluster);
-        let mut clusters = recorded.chain([&self.manifest.cluster]).flatten();
-        let stored: HashSet<Incarnation> = self.stored.iter().map(|listed| listed.incarnation).collect();
-        let is_shared =
-            |id: Incarnation| stored.contains(&id) || self.manifest.databases.contains_key(&id.to_hex());
-        stored.is_empty()
-            || clusters.any(|cluster| Some(cluster) == inventory.cluster.as_ref())
-            || inventory.databases.iter().any(|database| is_shared(database.incarnation))
-    }
-
-    /// Fails unless a database with one of these `origins` was restored from one in the backup.
-    fn expect_restored(&self, origins: &[i64]) -> Result<(), Error> {
-        let origins: HashSet<&i64> = origins.iter().collect();
-        if !origins.is_empty() && stored_origins(&self.store)?.iter().any(|origin| origins.contains(origin)) {
-            return Ok(());
-        }
-        let message = format!("{} has the backup of another cluster or store", self.location);
-        Err(Error::new(Code::Config, message).hint(
-            "use a new location for each cluster; only one that was restored from a backup can continue it",
-        ))
-    }
-
-    /// Fails if a cluster would take over the copy of all databases without all of them and their restrictions. A restore
-    /// would then omit databases, or expose them.
-    fn expect_successor(&self, manifest: &Manifest, inventory: &Inventory) -> Result<(), Error> {
-        let (Some(ours), Some(theirs), Some(cluster)) =
-            (manifest.rules(), &inventory.rules, &inventory.cluster)
-        else {
-            return Ok(());
-        };
-        if manifest.rules.contains_key(cluster) {
-            return Ok(());
-        }
-        let names: HashSet<&str> = inventory.databases.iter().map(|it| it.record.name.as_str()).collect();
-        let absent =
-            manifest.current().find(|(_, record)| record.t > 0 && !names.contains(record.name.as_str()));
-        let missing = match absent {
-            Some((_, record)) => format!("its database '{}'", record.name),
-            None if missing_restrictions(&ours.export, &theirs.export) > 0 => {
-                "some of its access rules".to_owned()
-            }
-            None => return Ok(()),
-        };
-        let message =
-            format!("{} has the backup of another cluster, and this one is missing {missing}", self.location);
-        Err(Error::new(Code::Config, message).hint(
-            "if 'annals restore --all' was interrupted, finish it; if you have since deleted a database or \
-             changed a rule, or if this is another cluster, back up to a new location",
-        ))
     }
 
     /// Whether the source knows at least as much as `manifest`. Fails if a running cluster has lost changes of its rules.
@@ -168,7 +104,7 @@ impl Recorder {
                 .get(&database.incarnation.to_hex())
                 .is_some_and(|ours| database.record.t < ours.t)
         };
-        let is_behind = inventory.has_last_t && inventory.databases.iter().any(is_behind);
+        let is_behind = !inventory.is_copy && inventory.databases.iter().any(is_behind);
         match inventory.freshness {
             Freshness::Live if has_older_rules => {
                 let message =
@@ -180,9 +116,27 @@ impl Recorder {
             // The copy of that database reports the rollback.
             Freshness::Live => Ok(!is_behind),
             Freshness::AsOf(time) => {
-                Ok(!has_older_rules && !is_behind && manifest.as_of_ms.is_none_or(|ours| ours <= time))
+                let log_index = inventory.log_index.filter(|_| inventory.cluster == manifest.cluster);
+                Ok(!has_older_rules && !is_behind && manifest.is_reached_by(time, log_index))
             }
             Freshness::Partial => Ok(false),
+        }
+    }
+}
+
+impl Inventory {
+    /// Whether the cluster has deleted its database `id`, which this state does not have. That `is_complete` if it is live.
+    fn has_deleted(&self, id: Incarnation, record: &DatabaseRecord, is_complete: bool) -> bool {
+        let is_successor = |other: &InventoryDatabase| {
+            other.record.name == record.name
+                && other.record.cluster == record.cluster
+                && other.incarnation.created() > id.created()
+        };
+        match self.log_index.zip(record.created_by) {
+            Some((reached, created_by)) if !self.is_copy && !self.uncommitted_deletions.contains(&id) => {
+                created_by <= reached && (is_complete || self.freshness != Freshness::Live)
+            }
+            _ => is_complete || self.databases.iter().any(is_successor),
         }
     }
 }
@@ -223,16 +177,22 @@ impl Manifest {
     fn add_databases(&mut self, inventory: &Inventory, plan: &CopyPlan, stored: &[Listed], is_newer: bool) {
         let stored: HashSet<Incarnation> = stored.iter().map(|listed| listed.incarnation).collect();
         let is_live = inventory.freshness == Freshness::Live;
+        // The rules of a later cluster do not apply to the databases that only an older state of its predecessor has.
+        let is_superseded = !is_live
+            && !is_newer
+            && self.as_of_ms.is_some()
+            && inventory.cluster.is_some()
+            && inventory.cluster != self.cluster;
         for InventoryDatabase { incarnation, record: theirs, .. } in &inventory.databases {
             let goal = plan.goals.get(incarnation);
             let is_copied = plan.is_of_all || goal.is_some();
             if !is_copied && !stored.contains(incarnation) {
                 continue;
             }
-            let ours = self
-                .databases
-                .entry(incarnation.to_hex())
-                .or_insert(DatabaseRecord { t: 0, ..theirs.clone() });
+            let state = if is_superseded { DatabaseState::Former } else { theirs.state };
+            let new = DatabaseRecord { t: 0, state, ..theirs.clone() };
+            let ours = self.databases.entry(incarnation.to_hex()).or_insert(new);
+            ours.created_by = ours.created_by.or(theirs.created_by);
             ours.cluster = theirs.cluster.clone().or(ours.cluster.take());
             // A deletion is final, unless the cluster itself has the database.
             let is_final = ours.state == DatabaseState::Deleted && !is_live;
@@ -248,28 +208,30 @@ impl Manifest {
     }
 
     /// Records what has become of the databases that the source does not have, and forgets those that have no files.
-    fn mark_absent(&mut self, inventory: &Inventory, plan: &CopyPlan, stored: &[Listed]) {
+    fn mark_absent(&mut self, inventory: &Inventory, plan: &CopyPlan, stored: &[Listed], is_newer: bool) {
         let present: HashSet<String> = inventory.databases.iter().map(|it| it.incarnation.to_hex()).collect();
         for Listed { incarnation, name, .. } in stored {
             let name = name.clone().unwrap_or_else(|| incarnation.to_hex());
-            let unknown = DatabaseRecord { name, cluster: None, state: DatabaseState::Current, t: 0 };
-            self.databases.entry(incarnation.to_hex()).or_insert(unknown);
+            self.databases.entry(incarnation.to_hex()).or_insert(DatabaseRecord::unclaimed(name));
         }
+        let is_complete = inventory.freshness == Freshness::Live && is_newer;
         let mut vacated: HashSet<String> = HashSet::new();
         for (id, record) in &mut self.databases {
-            let created = parse_incarnation(id).and_then(Incarnation::created);
-            let is_later = matches!(inventory.freshness, Freshness::AsOf(time) if created > Some(time));
-            if present.contains(id) || is_later {
+            if present.contains(id) || record.state == DatabaseState::Deleted {
                 continue;
             }
-            if record.cluster.is_some() && record.cluster == inventory.cluster {
-                if record.state == DatabaseState::Current {
-                    vacated.insert(record.name.clone());
-                }
-                record.state = DatabaseState::Deleted;
-            } else if plan.is_of_all && record.state == DatabaseState::Current {
-                record.state = DatabaseState::Former;
+            let state = match &record.cluster {
+                Some(_) if record.cluster == inventory.cluster => parse_incarnation(id)
+                    .is_some_and(|id| inventory.has_deleted(id, record, is_complete))
+                    .then_some(DatabaseState::Deleted),
+                Some(_) => (plan.is_of_all && is_newer).then_some(DatabaseState::Former),
+                // It may be a database of this cluster that the source has not received yet.
+                None => (plan.is_of_all && is_complete).then_some(DatabaseState::Former),
+            };
+            if state == Some(DatabaseState::Deleted) && record.state == DatabaseState::Current {
+                vacated.insert(record.name.clone());
             }
+            record.state = state.unwrap_or(record.state);
         }
         let stored: HashSet<String> = stored.iter().map(|listed| listed.incarnation.to_hex()).collect();
         self.databases.retain(|id, record| {

@@ -52,13 +52,13 @@ pub async fn run(
     t: Option<T>,
     reporter: &Reporter,
 ) -> Result<Restored, Error> {
-    let source = database.name.clone();
+    let (source, ancestor) = (database.name.clone(), database.incarnation);
     let Staged { scratch, root, directory: _directory, t } = stage(store, database, t).await?;
     let transfer = reporter.start_transfer();
     let (port, count) = (scratch.port(), transfer.counter());
     let all = blocking(move || reachable(&*port, root)).await?;
     let read = Arc::new(move |hashes: &[Hash]| stored_anywhere(&scratch, hashes));
-    let incarnation = incarnation_to_wire(restored_incarnation(t));
+    let incarnation = incarnation_to_wire(restored_incarnation(ancestor, t));
     let restore = || {
         restore_from_backup(client, name, &source, root.0.to_vec().into(), incarnation.clone(), INDEX_TIMEOUT)
     };

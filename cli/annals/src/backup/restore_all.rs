@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use annals_client::{Code, Error, Kind};
+use annals_client::{Client, Code, Error, Kind};
 use annals_db::{Db, T};
 use annals_store::internal::{is_damage, is_restored_at};
 use annals_store::{CachedPort, Caches, Kept, Location, SegmentPort, Store, open_root};
@@ -49,13 +49,21 @@ impl Target {
     pub async fn cluster(cluster: Cluster) -> Result<Target, Error> {
         cluster.expect_access().await?;
         let all = match cluster.client.committed_databases().await? {
-            Some(all) => all,
+            Some(all) => all.databases,
             None => cluster.client.list_databases().await?,
         };
         let existing = all.into_iter().map(|info| (info.name.clone(), info)).collect();
         let remote = location::cluster_segments(cluster.profile.as_deref())?;
         let segments = Arc::new(CachedPort::fetched(remote, &Caches::default())?);
         Ok(Target::Cluster(ClusterTarget { cluster, existing, segments }))
+    }
+
+    /// The client of a cluster.
+    pub fn client(&self) -> Option<&Client> {
+        match self {
+            Target::Cluster(target) => Some(&target.cluster.client),
+            Target::Standalone(_) => None,
+        }
     }
 
     /// Whether it is a cluster that has any database.
@@ -178,8 +186,7 @@ fn open_indexed(segments: Arc<dyn SegmentPort>, info: &v1::DatabaseInfo) -> Resu
 fn expect_present(store: &Store, database: &Kept, existing: Option<Db>) -> Result<Restoration, Error> {
     let (t, name) = (restore::verified_end(store, database)?, &database.name);
     if let Some((existing, (backup, _))) = existing.zip(store.open_remaining(database.incarnation)?)
-        && existing.incarnation() != database.incarnation
-        && is_restored_at(existing.incarnation(), t)
+        && is_restored_at(existing.incarnation(), database.incarnation, t)
         && instant_of(&existing, t)? == instant_of(&backup, t)?
     {
         return Ok(Restoration::Present(t));

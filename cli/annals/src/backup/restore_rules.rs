@@ -143,6 +143,11 @@ fn essence(entry: &Value) -> Value {
     entry
 }
 
+/// Whether an export has any rule.
+pub(super) fn has_entries(export: &Value) -> bool {
+    entries(export).next().is_some()
+}
+
 fn entries(export: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let lists = export.as_object().into_iter().flatten();
     lists.flat_map(|(list, entries)| {

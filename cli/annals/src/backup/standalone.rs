@@ -26,10 +26,11 @@ pub async fn restore(
     if log.head().is_some() {
         return Err(exists);
     }
+    let ancestor = database.incarnation;
     let Staged { scratch, root, t, directory: _directory } = stage(from, database, t).await?;
     let transfer = reporter.start_transfer();
     let count = transfer.counter();
-    match blocking(move || log.restore(&scratch, root, &count)).await? {
+    match blocking(move || log.restore(&scratch, ancestor, root, &count)).await? {
         true => Ok(Restored { t: t.0, bytes: transfer.finish() }),
         false => Err(exists),
     }

@@ -20,7 +20,7 @@ use crate::backup::copy::{Copied, is_empty_or_deleted};
 use crate::backup::manifest::{DatabaseState, Manifest};
 use crate::backup::progress::{Event, Reporter};
 use crate::backup::source::Source;
-use crate::backup::{history, location, prune, restore, standalone};
+use crate::backup::{blocking, history, location, prune, restore, served, standalone};
 use crate::commands::Outcome;
 use crate::failure::Failure;
 use crate::output::progress::{Progress, around};
@@ -37,6 +37,7 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: BackupArg
         Some(BackupCommand::Prune { location, keep, dry_run }) => {
             return prune(&location, keep, dry_run).await;
         }
+        Some(BackupCommand::MarkPrivate { location }) => return mark_private(&location).await,
         None => {}
     }
     // clap requires either --all, or a database and a location.
@@ -61,6 +62,14 @@ async fn back_up_all(source: &Source, to: &Location) -> Outcome {
     };
     source.back_up_all(to, &reporter(), print).await?;
     failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
+}
+
+async fn mark_private(backup: &str) -> Outcome {
+    let location = location::destination(backup)?;
+    let marked = location.clone();
+    blocking(move || served::mark_private(&marked)).await?;
+    line(format_args!("{location} may now get the access rules"))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {

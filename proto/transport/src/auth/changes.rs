@@ -56,6 +56,9 @@ fn check_fields(change: &v1::AccessChange) -> Result<(), Error> {
             require(principal.starts_with("cert:"), "a restricted certificate must be given as cert:NAME")?;
             check_principal(principal)
         }
+        Some(Change::RecordRestore(backup)) => {
+            require(matches!(backup.cluster.len(), 0 | 16), "the cluster of a backup must have 16 bytes")
+        }
         Some(Change::TokenSecret(secret)) => {
             require(secret.len() == 32, "the token secret must have 32 bytes")
         }

@@ -126,11 +126,27 @@ pub struct AccessRules {
     pub restricted_certificates: ::prost::alloc::vec::Vec<
         ::prost::alloc::string::String,
     >,
+    /// The backup that was last restored here in full, if any. An export does not have it.
+    #[prost(message, optional, tag = "9")]
+    pub restored_from: ::core::option::Option<RestoredBackup>,
+}
+/// A backup of all databases that a cluster was restored from. The cluster may continue it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredBackup {
+    /// The `store_owner` of the cluster that was backed up, or empty if the backup does not record it.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster: ::prost::bytes::Bytes,
+    /// When that cluster had these databases, in milliseconds since 1970, or 0 if that is unknown.
+    #[prost(int64, tag = "2")]
+    pub as_of_ms: i64,
+    /// The log index that it had applied then, or 0 if that is unknown.
+    #[prost(uint64, tag = "3")]
+    pub log_index: u64,
 }
 /// One change of the access rules.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessChange {
-    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub change: ::core::option::Option<access_change::Change>,
 }
 /// Nested message and enum types in `AccessChange`.
@@ -160,6 +176,9 @@ pub mod access_change {
         /// A principal to add to `AccessRules.restricted_certificates`, which cannot be undone. Needs cluster version 6.
         #[prost(string, tag = "8")]
         RestrictCertificate(::prost::alloc::string::String),
+        /// Sets `AccessRules.restored_from`. Needs cluster version 6.
+        #[prost(message, tag = "9")]
+        RecordRestore(super::RestoredBackup),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -943,6 +962,9 @@ pub struct ListDatabasesResponse {
     /// The databases, sorted by name.
     #[prost(message, repeated, tag = "1")]
     pub databases: ::prost::alloc::vec::Vec<DatabaseInfo>,
+    /// The log index that the transactor had applied. 0 from a peer server, and for a caller without access to all databases.
+    #[prost(uint64, tag = "2")]
+    pub log_index: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BasisRequest {

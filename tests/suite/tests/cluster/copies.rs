@@ -312,7 +312,7 @@ async fn every_transactor_lists_what_was_just_acknowledged() {
             let before = t_of().await;
             client.transact(DATABASE, "[{:db/doc \"x\"}]").await.expect("it is committed");
             let all = member.committed_databases().await.expect("a list").expect("confirmed");
-            assert_eq!(Vec::from_iter(all.iter().map(|info| info.t)), [before + 1]);
+            assert_eq!(Vec::from_iter(all.databases.iter().map(|info| info.t)), [before + 1]);
         }
     }
 }

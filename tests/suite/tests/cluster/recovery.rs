@@ -6,5 +6,6 @@ mod members;
 mod rejections;
 mod relocation;
 mod restores;
+mod succession;
 mod survivor;
 mod undelete;

@@ -3,7 +3,7 @@
 //! The state machine applies what the review returns, and knows none of its rules. A later release can therefore change
 //! them, and still replay old entries as they were applied.
 
-use annals_edn::{Error, Subcode};
+use annals_edn::{Code, Error, Subcode};
 use annals_transport::auth::guard_policy;
 use annals_transport::auth::widening::{Lift, Transition, are_equivalent, without_wildcard};
 use annals_wire::v1;
@@ -23,6 +23,7 @@ pub(super) fn is_needed(change: &v1::AccessChange) -> bool {
                 | Change::ReplaceGrant(_)
                 | Change::RemoveGrant(_)
                 | Change::RestrictCertificate(_)
+                | Change::RecordRestore(_)
         )
     )
 }
@@ -41,6 +42,7 @@ pub(super) fn review(
     let changes = changes.iter().filter_map(|change| change.change.clone());
     let mut stored: Vec<Change> = changes.map(|change| as_stored(rules, change)).collect();
     stored.iter().try_for_each(|change| check_deletions(change, &exists))?;
+    check_version(rules, &stored)?;
 
     let transition = Transition::new(rules.grants(), &stored);
     let mut lifts = transition.lifts();
@@ -59,6 +61,16 @@ pub(super) fn review(
         return Err(cannot_restrict(principal));
     }
     Ok(stored.into_iter().map(|change| v1::AccessChange { change: Some(change) }).collect())
+}
+
+/// A member of an earlier release would ignore the record of a restore.
+fn check_version(rules: &Rules, changes: &[Change]) -> Result<(), Error> {
+    let records_restore = changes.iter().any(|change| matches!(change, Change::RecordRestore(_)));
+    if !records_restore || rules.cluster_version() >= RESTRICTIONS_VERSION {
+        return Ok(());
+    }
+    let message = format!("the record of a restore needs cluster version {RESTRICTIONS_VERSION}");
+    Err(Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize'"))
 }
 
 fn as_stored(rules: &Rules, change: Change) -> Change {

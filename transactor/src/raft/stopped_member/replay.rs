@@ -58,8 +58,9 @@ pub(super) struct Checkpoint {
 pub(super) struct ReplayedLog {
     /// The last entry before the end of the log, or before its first gap.
     pub(super) end: LogPosition,
+    pub(super) committed_index: u64,
     pub(super) databases: Vec<LoggedDatabase>,
-    pub(super) uncommitted_deletions: Vec<String>,
+    pub(super) uncommitted_deletions: BTreeMap<Incarnation, String>,
     pub(super) rules: v1::AccessRules,
 }
 
@@ -91,6 +92,7 @@ pub(super) fn replay(checkpoint: Option<Checkpoint>, log: &LogContents) -> Resul
         machine.install(checkpoint.position, checkpoint.state);
         (end, adopted) = (Some(checkpoint.position), checkpoint.adopted);
     }
+    let mut committed_index = end.map_or(0, |end| end.index);
     let (mut transactions, mut committed) = (TransactionsByLineage::new(), None);
     for (position, payload) in &log.entries {
         let command = match payload_from_bytes(payload.clone())? {
@@ -104,6 +106,8 @@ pub(super) fn replay(checkpoint: Option<Checkpoint>, log: &LogContents) -> Resul
         }
         if Some(*position) > log.committed {
             committed.get_or_insert_with(|| machine.state().databases.clone());
+        } else {
+            committed_index = position.index;
         }
         match command {
             Some(command) => drop(machine.apply(*position, command, &mut Vec::new())?),
@@ -130,9 +134,9 @@ pub(super) fn replay(checkpoint: Option<Checkpoint>, log: &LogContents) -> Resul
     let mut databases: Vec<_> = state.databases.iter().map(describe).collect();
     databases.sort_by(|x, y| x.name.cmp(&y.name));
     let deleted = committed.iter().filter(|(id, _)| !state.databases.contains_key(*id));
-    let uncommitted_deletions = deleted.map(|(_, database)| database.name.clone()).collect();
+    let uncommitted_deletions = deleted.map(|(id, database)| (*id, database.name.clone())).collect();
     let (end, rules) = (end.unwrap_or_default(), state.rules().to_listing());
-    Ok(ReplayedLog { end, databases, uncommitted_deletions, rules })
+    Ok(ReplayedLog { end, committed_index, databases, uncommitted_deletions, rules })
 }
 
 /// Adds the transactions of `command`, whether or not it has any effect.

@@ -17,7 +17,7 @@ use crate::backup::manifest::{DatabaseState, Manifest, expect_begun, expect_fini
 use crate::backup::restore::{self, Restored};
 use crate::backup::restore_all::{Restoration, Target};
 use crate::backup::restore_rules::{self, RulesAction};
-use crate::backup::{blocking, location, standalone};
+use crate::backup::{blocking, location, standalone, succession};
 use crate::commands::{Outcome, access, connect};
 use crate::failure::{Failure, prefixed};
 use crate::output::{line, note};
@@ -115,7 +115,15 @@ async fn restore_all(
         note("the backup has no databases");
     }
     match (failure, expect_finished(&unfinished)) {
-        (None, Ok(())) => Ok(ExitCode::SUCCESS),
+        (None, Ok(())) => {
+            let has_ignored_rules = rules == Some(Path::new(NO_RULES)) && manifest.rules().is_some();
+            if let Some(client) = target.client()
+                && !has_ignored_rules
+            {
+                succession::record_restore(client, &manifest).await?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
         (None, Err(error)) | (Some(error), Ok(())) => Err(error.into()),
         (Some(error), Err(unfinished)) => {
             note(unfinished.message());

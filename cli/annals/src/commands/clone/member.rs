@@ -2,7 +2,6 @@
 
 use std::path::{Component, Path, PathBuf};
 use std::process::ExitCode;
-use std::time::SystemTime;
 
 use annals_client::{Code, Error};
 use annals_store::Location;
@@ -33,7 +32,7 @@ pub async fn clone(dir: &Path, to: Location, arguments: CloneArguments) -> Outco
             access::save(member.rules.clone(), &file)?;
             note(format_args!("saved the access rules to {}", file.display()));
         }
-        let results = member::copy_all(&member, last_write_ms(&dir), &stores, &destination, &reporter())?;
+        let results = member::copy_all(&member, &stores, &destination, &reporter())?;
         Ok((member, results))
     })
     .await?;
@@ -41,7 +40,7 @@ pub async fn clone(dir: &Path, to: Location, arguments: CloneArguments) -> Outco
     for (database, result) in member.databases.iter().zip(results) {
         failures.extend(print_result(database, result, &to)?);
     }
-    for name in &member.uncommitted_deletions {
+    for name in member.uncommitted_deletions.values() {
         note(format_args!("{name} is not copied: it was deleted, but that may not have been acknowledged"));
     }
     note(format_args!(
@@ -109,14 +108,6 @@ fn note_stores(stores: &MemberStores, member: &StoppedMember) {
             names.join(", ")
         ));
     }
-}
-
-/// When the member in `dir` last wrote to its log, in milliseconds since 1970, or 0 if that is unknown.
-fn last_write_ms(dir: &Path) -> i64 {
-    let files = std::fs::read_dir(dir.join("raft")).into_iter().flatten().flatten();
-    let last = files.filter_map(|file| file.metadata().ok()?.modified().ok()).max();
-    last.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok())
-        .map_or(0, |time| time.as_millis() as i64)
 }
 
 /// Rejects outputs in the data directory `dir`, and an access file in a backup, which may be a published copy.

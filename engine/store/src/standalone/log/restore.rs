@@ -20,14 +20,21 @@ use crate::standalone::reseal;
 use crate::store::Store;
 
 impl Log {
-    /// Creates a database with the contents and history of `root` in `source`, and the store if it does not exist.
-    /// Returns false if the name has a database. `count` receives the size of each segment that is written.
+    /// Creates a database with the contents and history of `root` in `source`, which is a root of `ancestor`. Creates the
+    /// store if it does not exist. Returns false if the name has a database. `count` receives the size of each segment
+    /// that is written.
     ///
     /// The database appears completely or not at all, and shares no segment with another.
     ///
     /// # Errors
     /// Errors from [`Log::create`] and from `source`; `OVERLOADED` if another process has used the name meanwhile.
-    pub fn restore(&mut self, source: &Store, root: Hash, count: &dyn Fn(u64)) -> Result<bool> {
+    pub fn restore(
+        &mut self,
+        source: &Store,
+        ancestor: Incarnation,
+        root: Hash,
+        count: &dyn Fn(u64),
+    ) -> Result<bool> {
         self.prepare_creation()?;
         self.refresh()?;
         if self.head().is_none() {
@@ -38,7 +45,7 @@ impl Log {
             return Ok(false);
         }
         let t = Base::open(root, source.port())?.t();
-        let (incarnation, position) = (restored_incarnation(t), self.position() + 1);
+        let (incarnation, position) = (restored_incarnation(ancestor, t), self.position() + 1);
         self.files.record(incarnation, Event::Restoring(position))?;
         let index = self.copy_index(source, root, incarnation, count)?;
         let outcome = self.write(&Entry::Restore(index, Some(self.files.name().to_owned())))?;

@@ -327,7 +327,9 @@ fn the_name_of_an_absent_log_of_the_first_release_is_not_used_again() {
     let source = Store::open(&url_of(backup.path())).unwrap();
     let root = open(backup.path()).stored_index("shop").unwrap().unwrap().root;
     let is_rejected = || {
-        let restored = open(dir.path()).log("shop").and_then(|mut log| log.restore(&source, root, &|_| ()));
+        let restored = open(dir.path())
+            .log("shop")
+            .and_then(|mut log| log.restore(&source, annals_db::Incarnation(1), root, &|_| ()));
         for error in [create(dir.path(), "shop"), restored, collect(dir.path()).map(|_| true)] {
             assert_eq!(error.unwrap_err().code(), Code::DataLoss);
         }

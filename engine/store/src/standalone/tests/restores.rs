@@ -36,7 +36,7 @@ impl Backup {
     }
 
     fn restore(&self, log: &mut Log) -> Result<bool> {
-        log.restore(&self.store, self.root, &|_| ())
+        log.restore(&self.store, self.db.incarnation(), self.root, &|_| ())
     }
 }
 

@@ -9,7 +9,7 @@ use annals_suite::harness::{Folder, annals, assert_exit, errors, files, ok, wait
 const MANIFEST: &str = "annals-manifest";
 
 /// A server with the databases `closed` and `shop`, an access key and a revoked certificate.
-fn production() -> Folder {
+pub(super) fn production() -> Folder {
     let folder = Folder::serving(&[]);
     for name in ["closed", "shop"] {
         folder.create(name, "[{:db/doc \"of production\"}]");
@@ -29,7 +29,7 @@ fn drop_manifest_from_listing(backup: &Path) {
 }
 
 /// Leaves a backup as an earlier release creates it.
-fn remove_manifest(backup: &Path) {
+pub(super) fn remove_manifest(backup: &Path) {
     drop_manifest_from_listing(backup);
     fs::remove_file(backup.join(MANIFEST)).expect("a manifest");
 }
