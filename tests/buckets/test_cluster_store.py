@@ -94,7 +94,7 @@ def test_a_cluster_and_its_backups_survive_a_failing_bucket(tmp_path: Path) -> N
         cluster.spawn("follow", ANNALS, "--profile", cluster.profile, "follow", "cluster", copy).await_line("rows ")
         cluster.kill("follow")
         cluster.annals("clone", copy, tmp_path / "copy")
-        cluster.annals("gc")
+        cluster.annals("gc", "--dry-run")
         samples = metrics(cluster)
         for moved in (
             'annals_segments_read_total{from="store"}',

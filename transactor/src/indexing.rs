@@ -4,9 +4,10 @@
 //! root before it is published, and [`adoption`] switches a member to a published root. [`collector`] deletes
 //! unreferenced segments. [`restore`] creates a database from an existing root, and [`load`] advances one to the
 //! root of a bulk load. [`deletion`] indexes a database before it is deleted, and [`ownership`] stops all deletions in
-//! a store that a copy of the cluster also uses.
+//! a store that a copy of the cluster also uses. [`ancestors`] finds what a former cluster has left in it.
 
 mod adoption;
+pub(crate) mod ancestors;
 pub(crate) mod collector;
 pub(crate) mod deletion;
 pub(crate) mod index_job;

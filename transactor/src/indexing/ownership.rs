@@ -17,6 +17,7 @@ use annals_store::internal::{LeaderMark, OwnerFiles, RootFile, is_damage};
 use annals_transport::internal::Condition;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::ancestors;
 use crate::engine::Engine;
 use crate::engine::ownership::{MarkListing, Ownership};
 use crate::group::{GroupMember, blocking};
@@ -27,7 +28,7 @@ use crate::raft::not_leader;
 const CONDITION: &str = "store_conflict";
 /// The limits of the interval between two marks, and between two comparisons.
 const MIN_PERIOD: Duration = Duration::from_secs(1);
-const MAX_PERIOD: Duration = Duration::from_secs(30);
+pub(super) const MAX_PERIOD: Duration = Duration::from_secs(30);
 /// The delay before a mark or a comparison that was not possible is tried again, as a fraction of the period.
 const RETRIES_PER_PERIOD: u32 = 4;
 /// The minimum delay between two checks of a change to the leadership or the databases.
@@ -58,6 +59,7 @@ pub(super) async fn run<E: Engine>(group: &GroupMember<E>) {
             // The next leader reports the conflict.
             let _no_comparison = group.parts().collector.ownership.lock().await;
             report(group, None);
+            ancestors::report(group, None);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -89,19 +91,26 @@ pub(super) async fn allows_retirement<E: Engine>(group: &GroupMember<E>) -> bool
         && (ownership.conflict.is_none() || ownership.is_recorded)
 }
 
-/// Ends a conflict in favour of this cluster, after waiting until the other one has stopped writing marks.
+/// Ends a conflict in favour of this cluster and removes the [`ancestors`], after waiting until the other cluster has
+/// stopped writing marks.
 ///
 /// # Errors
 /// `DIVERGED` if the other cluster is running, or its roots are the only ones left of a database; `CLUSTER_VERSION`,
 /// `NOT_LEADER`; store errors. The conflict then remains.
 pub(crate) async fn claim<E: Engine>(group: &GroupMember<E>) -> Result<(), Error> {
     let Some(files) = owner_files(group) else { return Ok(()) };
+    end_conflict(group, files.clone()).await?;
+    ancestors::claim(group).await?;
+    blocking(group, move || files.check_no_conflict()).await
+}
+
+async fn end_conflict<E: Engine>(group: &GroupMember<E>, files: OwnerFiles) -> Result<(), Error> {
     let mut writes_before = None;
     loop {
         let mut ownership = group.parts().collector.ownership.lock().await;
         let marks = compare(group, &files, &mut ownership).await?;
         if ownership.conflict.is_none() {
-            return blocking(group, move || files.check_no_conflict()).await;
+            return Ok(());
         }
         if !has_marks(group) {
             let message = format!("claiming the store needs cluster version {RECOVERY_VERSION}");
@@ -175,6 +184,8 @@ async fn compare_periodically<E: Engine>(group: &GroupMember<E>) {
         let mut ownership = group.parts().collector.ownership.lock().await;
         let compared = compare(group, &files, &mut ownership).await;
         drop(ownership);
+        // The result is reported as a condition.
+        drop(ancestors::check(group).await);
         if let Err(error) = &compared {
             tracing::debug!(%error, "could not check the store for a copy of this cluster; will retry");
         }
@@ -367,7 +378,7 @@ pub(super) fn serving_term<E: Engine>(group: &GroupMember<E>) -> Result<u64, Err
 }
 
 /// The files of this cluster, if its store is shared.
-fn owner_files<E: Engine>(group: &GroupMember<E>) -> Option<OwnerFiles> {
+pub(super) fn owner_files<E: Engine>(group: &GroupMember<E>) -> Option<OwnerFiles> {
     Some(OwnerFiles::new(group.store().shared()?.clone(), group.committed().rules().store_owner()))
 }
 

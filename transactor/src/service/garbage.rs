@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::leader_forward::Origin;
 use crate::engine::Engine;
 use crate::group::GroupMember;
-use crate::indexing::collector;
+use crate::indexing::{ancestors, collector};
 use crate::raft::{Member, NodeId, Purpose, number_of};
 
 /// The timeout for one member to scan its whole store.
@@ -26,12 +26,16 @@ pub(super) async fn here<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> v1
 /// Collects garbage in a shared store.
 ///
 /// # Errors
-/// `DIVERGED` during a store conflict, which lasts until an operator acts.
+/// `DIVERGED` during a store conflict, or if the store has [`ancestors`]. Both last until an operator acts.
 pub(super) async fn in_shared_store<E: Engine>(
     group: &GroupMember<E>,
     dry_run: bool,
 ) -> Result<v1::CollectedGarbage, Error> {
-    match collector::collect(group, dry_run).await {
+    let collected = collector::collect(group, dry_run).await;
+    if !dry_run {
+        ancestors::check(group).await?;
+    }
+    match collected {
         Err(error) if error.code() == Code::Diverged => Err(error),
         collected => Ok(report(group, collected)),
     }

@@ -26,12 +26,12 @@ pub async fn run(client: &Client, dry_run: bool) -> Outcome {
     Ok(code)
 }
 
-/// Ends a conflict with a copy of the cluster. `target` has the options that select the cluster and the stores.
+/// Takes the store over from a copy of the cluster, or from its predecessor. `target` has the options that select the cluster and the stores.
 pub async fn claim(client: &Client, target: &[(&str, String)]) -> Outcome {
     if is_standalone(target) {
         return Err(Error::new(Code::InvalidArgument, "--claim works on a cluster, not with --store").into());
     }
-    note("checking that no other copy of the cluster is running, which can take 90 s");
+    note("checking that no other cluster is using the store, which can take 90 s");
     annals_client::internal::claim_store(client, COLLECTION_TIMEOUT).await?;
     line("the store has no conflict now; garbage collection runs automatically")?;
     Ok(ExitCode::SUCCESS)
@@ -61,6 +61,10 @@ pub async fn of_stores(
 }
 
 fn print(results: Vec<v1::CollectedGarbage>, dry_run: bool) -> Outcome {
+    let skipped = results.iter().find(|member| !member.refusal.is_empty()).map(|member| {
+        let message = format!("garbage collection did not run on {}: {}", member.id, member.refusal);
+        Error::new(Code::NotReady, message).hint("try again later; a cluster also repeats it automatically")
+    });
     let mut table = Table::new();
     let garbage = if dry_run { "garbage" } else { "removed" };
     table.load_style(NOTHING).set_header(["node", "needed", "", garbage, "", ""]);
@@ -75,5 +79,5 @@ fn print(results: Vec<v1::CollectedGarbage>, dry_run: bool) -> Outcome {
         table.add_row(std::iter::once(member.id).chain(sizes).chain([member.refusal]));
     }
     line(table)?;
-    Ok(ExitCode::SUCCESS)
+    skipped.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
 }

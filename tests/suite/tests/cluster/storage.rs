@@ -100,7 +100,8 @@ impl Trial {
             Event::Index => {
                 drop(self.folder.client().checkpoint(DATABASE, PATIENCE).await.expect("it is indexed"))
             }
-            Event::Collect => drop(self.folder.ok(&["gc"])),
+            // It fails until the member has run for the retention period.
+            Event::Collect => drop(self.folder.output(&["gc"])),
             Event::Restore => {
                 self.folder.ok(&["backup", DATABASE, &backup]);
                 self.folder.ok(&["backup", "prune", &backup, "--keep", "1"]);

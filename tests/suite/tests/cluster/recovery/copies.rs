@@ -68,7 +68,7 @@ fn has_conflict(folder: &Folder) -> bool {
 }
 
 fn await_collection(folder: &Folder) {
-    wait_until("garbage collection runs", || folder.ok("gc").contains("iB"));
+    wait_until("garbage collection runs", || folder.output("gc").status.success());
 }
 
 /// Waits until the collector has begun and ended this many rounds, each of which the conflict has stopped.
@@ -116,6 +116,38 @@ fn a_quiet_original_is_protected_and_claims_its_store_once_the_copy_has_stopped(
     let _dev = start(&original, &original, &[]);
     await_collection(&original);
     assert_eq!(original.ok("log shop"), stored);
+}
+
+#[test]
+fn the_databases_of_a_former_cluster_are_reported_until_its_successor_claims_the_store() {
+    let (former, dev) = original(&[]);
+    former.ok("backup --all backup");
+    let originals = files(former.file("store/roots"));
+    let successor = Folder::empty();
+    let _successor_dev = start(&successor, &former, &[]);
+    successor.ok(&["restore", "--all", &former.file("backup")]);
+    let is_reported = || successor.ok("status --format json").contains("former_databases");
+    wait_until("the successor reports them", is_reported);
+    successor.fails("gc", "annals gc --claim");
+    successor.fails("gc --claim", "still running");
+    await_collection(&former);
+
+    dev.kill();
+    let owner = files(former.file("store/owners")).into_iter().map(|mark| mark.with_file_name("conflict"));
+    let manifest = former.read("backup/annals-manifest");
+    let name_of = |file: &PathBuf| Some(file.parent()?.file_name()?.to_str()?.to_owned());
+    let conflict = owner.into_iter().find(|file| name_of(file).is_some_and(|name| manifest.contains(&name)));
+    std::fs::write(conflict.expect("the former cluster has a mark"), "a reason").expect("it is ours");
+    successor.ok("gc --claim");
+    assert!(originals.iter().all(|root| !root.exists()));
+    age_store(&former);
+    await_collection(&successor);
+    assert!(!is_reported() && successor.ok("log shop").contains("shared"));
+}
+
+#[test]
+fn a_collection_that_is_postponed_fails() {
+    Folder::serving(&[]).fails("gc", "started too recently");
 }
 
 #[test]
