@@ -39,7 +39,8 @@ def test_by_default_an_earlier_image_knows_every_setting(values: Object) -> None
 @pytest.mark.parametrize(("value", "kind"), [("jwksConfigMap", "configMap"), ("jwksSecret", "secret")])
 def test_only_peer_servers_mount_pairs_and_keys(value: str, kind: str) -> None:
     jwt = JWT | {value: "keys", "caConfigMap": "login"}
-    objects = render({"auth": {"pairsSecret": "2026"}, "jwt": jwt, "backup": {"enabled": True}})
+    pairs = {"auth": {"pairsSecret": "2026"}, "peer": {"config": {"databases": ["*"]}}}
+    objects = render(pairs | {"jwt": jwt, "backup": {"enabled": True}})
     peer, config = template(objects, "peer"), settings(objects)
     paths = [config["auth"]["pairs_file"], config["jwt"]["jwks_file"], config["jwt"]["ca"]]
     assert [files(peer)[path] for path in paths] == [("secret", "2026"), (kind, "keys"), ("configMap", "login")]
@@ -100,6 +101,7 @@ def test_the_port_of_the_identity_provider_is_open(jwt: Object, port: int) -> No
         ({"jwt": JWT | {"algorithms": ["HS256"]}}, "algorithms"),
         ({"peer": {"config": {"auth": {"pairs": ["a,b"]}}}}, "use auth.pairsSecret"),
         ({"peer": {"config": {"auth.pairs": ["a,b"]}}}, "use auth.pairsSecret"),
+        ({"auth": {"pairsSecret": "pairs"}}, "requires peer.config.databases"),
     ],
 )
 def test_invalid_values_are_rejected_with_the_reason(values: Object, why: str) -> None:
@@ -134,7 +136,7 @@ def test_keys_and_pairs_work_in_pods(tmp_path: Path) -> None:
     # The issuer is a closed port of the pod itself: a provider that is down must not stop the peer servers.
     values: Object = {
         "transactor": {"replicas": 1},
-        "peer": {"replicas": 1},
+        "peer": {"replicas": 1, "config": {"databases": ["*"]}},
         "auth": {"pairsSecret": "pairs", "staleAfterSeconds": 60},
         "jwt": JWT | {"issuer": "https://127.0.0.1:1", "algorithms": ["ES256"], "subjectClaim": "email"},
         "audit": {"level": "all"},

@@ -90,6 +90,7 @@ CASES: dict[str, Object] = {
             "hostNames": ["db.example.com"],
             "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "trafficDistribution": "PreferClose"},
             "cache": {"size": "5Gi"},
+            "config": {"databases": ["shop"]},
         },
         "backup": {"enabled": True, "keep": 30},
         "auth": {"pairsSecret": "pairs", "staleAfterSeconds": 60},
@@ -175,6 +176,7 @@ def test_mistakes_in_values_are_refused(values: Object) -> None:
     [
         ({"clients": [{"name": "shop"}]}, "needs a role"),
         ({"clients": [{"name": "shop", "role": "reader"}]}, "needs databases"),
+        ({"clients": [{"name": "dba", "role": "admin", "databases": ["*"]}]}, "would also manage the cluster"),
         ({"clients": [{"name": "shop", "role": "reader", "databases": ["shop"]}]}, "requires tls.mode=certManager"),
         ({"peer": {"route": {"parentRefs": [{"name": "edge"}]}}}, "requires peer.hostNames"),
         ({"monitoring": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}}, "counted twice"),

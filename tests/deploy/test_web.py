@@ -41,11 +41,17 @@ def test_plain_http_has_its_own_service() -> None:
 
 
 def test_only_peer_servers_mount_the_certificate() -> None:
-    objects = render({"web": {"enabled": True, "tlsSecret": "2026"}, "auth": {"pairsSecret": "pairs"}})
+    pairs = {"auth": {"pairsSecret": "pairs"}, "peer": {"config": {"databases": ["*"]}}}
+    objects = render(pairs | {"web": {"enabled": True, "tlsSecret": "2026"}})
     peer = template(objects, "peer")
     assert settings(objects)["web"] == {"listen": "0.0.0.0:7090", "cert": "web.crt", "key": "web.key"}
     assert files(peer)["web.crt"] == files(peer)["web.key"] == ("secret", "2026") and "pairs" in files(peer)
     assert [pod for pod in objects.pods() if "web.key" in files(pod)] == [peer]
+
+
+def test_an_ingress_without_a_secret_has_tls() -> None:
+    found = render({"web": ROUTED | {"ingress": {"enabled": True}}}).one("Ingress", "annals-web")
+    assert found["spec"]["tls"] == [{"hosts": ROUTED["hostNames"]}]
 
 
 def test_an_ingress_routes_every_host_name() -> None:

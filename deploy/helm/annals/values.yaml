@@ -214,7 +214,7 @@ web:
     className: ""
     # -- Annotations for the Ingress, such as the controller's settings for buffering, timeouts and the body size
     annotations: {}
-    # -- Secret with the certificate that the ingress controller presents
+    # -- Secret with the certificate that the ingress controller presents. If empty, the controller chooses one
     tlsSecret: ""
   route:
     # -- Gateway API listeners that terminate TLS, such as `[{name: edge, namespace: gateways, sectionName: https}]`. If
@@ -304,8 +304,8 @@ tls:
 clients: []
 
 auth:
-  # -- Existing Secret whose key `pairs` has one `key,secret` per line. Each pair is a writer on the served databases.
-  # Peer servers reload it without a restart
+  # -- Existing Secret whose key `pairs` has one `key,secret` per line. Each pair is a writer on the databases in
+  # `peer.config.databases`, which it requires. Peer servers reload it without a restart
   pairsSecret: ""
   # -- Seconds that a peer server can be cut off from the transactors before it rejects its clients
   # @schema {"minimum": 1}

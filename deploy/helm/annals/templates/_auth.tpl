@@ -8,6 +8,9 @@
 {{- if or (.Values.peer.config.auth).admin_pairs (hasKey .Values.peer.config "auth.admin_pairs") }}
 {{- fail "peer.config.auth.admin_pairs would put secrets in a ConfigMap; use an access key with the role admin" }}
 {{- end }}
+{{- if and (.Values.auth).pairsSecret (not (hasKey .Values.peer.config "databases")) }}
+{{- fail "auth.pairsSecret requires peer.config.databases, because a pair can write to every served database; [\"*\"] stands for all" }}
+{{- end }}
 {{- $auth := dict }}
 {{- if (.Values.auth).pairsSecret }}{{ $_ := set $auth "pairs_file" "pairs" }}{{ end }}
 {{- $seconds := (.Values.auth).staleAfterSeconds | default 30 | int }}

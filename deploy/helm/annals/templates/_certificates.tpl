@@ -44,6 +44,8 @@ cert-manager, and as DNS names under annals.internal, for Helm, which cannot wri
 {{- fail (printf "clients: %s needs a role: reader, writer or admin" .name) }}
 {{- else if and (ne .role "admin") (not .databases) }}
 {{- fail (printf "clients: the %s %s needs databases; [\"*\"] stands for all" .role .name) }}
+{{- else if and (eq .role "admin") (has "*" (.databases | default list)) }}
+{{- fail (printf "clients: with all databases, the admin %s would also manage the cluster; omit databases if that is intended" .name) }}
 {{- end }}
 {{- $databases := has "*" (.databases | default list) | ternary list .databases }}
 {{- $clients = append $clients (dict "identity" (printf "client-%s" .name) "name" .name "role" .role "databases" $databases) }}

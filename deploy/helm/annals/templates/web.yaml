@@ -40,11 +40,12 @@ spec:
   {{- with $web.ingress.className }}
   ingressClassName: {{ quote . }}
   {{- end }}
-  {{- with $web.ingress.tlsSecret }}
+  {{- /* Requests carry credentials, so the hosts always have TLS. Without a Secret, the controller chooses the certificate. */}}
   tls:
     - hosts: {{ toJson $web.hostNames }}
+      {{- with $web.ingress.tlsSecret }}
       secretName: {{ quote . }}
-  {{- end }}
+      {{- end }}
   rules:
     {{- range $web.hostNames }}
     - host: {{ quote . }}
