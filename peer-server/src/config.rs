@@ -271,9 +271,21 @@ impl Config {
     pub fn check(&self) -> Result<()> {
         self.databases.iter().flatten().try_for_each(|name| check_database(name))?;
         self.auth.check()?;
+        if self.databases.is_none() && self.auth.has_writer_pairs() && !self.auth.disabled {
+            let message =
+                "a key pair can write to every served database, so the server must name its databases";
+            return Err(Error::new(Code::Config, message)
+                .with("field", "databases")
+                .hint("list them with -d or in the setting databases; '*' stands for all"));
+        }
         self.web.check(&self.auth)?;
         self.http.check(&self.auth)?;
         self.jwt.check()
+    }
+
+    /// The names of the served databases, or `None` for all.
+    pub(crate) fn served_databases(&self) -> Option<Vec<String>> {
+        self.databases.clone().filter(|names| names.iter().all(|name| name != "*"))
     }
 
     /// Converts the cache settings for the store. The memory cache gets at most three fifths of the memory limit, or it
@@ -303,7 +315,7 @@ impl Config {
 }
 
 fn check_database(name: &str) -> Result<()> {
-    if check_name(name).is_ok() {
+    if name == "*" || check_name(name).is_ok() {
         return Ok(());
     }
     Err(Error::new(Code::Config, format!("invalid database name {name:?}"))

@@ -35,7 +35,7 @@ pub struct Flags {
     /// Also serve HTTP at this address, without asking for client certificates [default: as configured, or nowhere]
     #[arg(long, value_name = "HOST:PORT")]
     web: Option<String>,
-    /// Serve this database; may be repeated [default: as configured, or all]
+    /// Serve this database, or '*' for all; may be repeated. Key pairs need it [default: as configured, or all]
     ///
     /// With the URI datomic:mem://NAME, the database is created empty and lasts until the process ends.
     #[arg(short, long = "db", value_name = "NAME[,URI]")]
@@ -171,7 +171,7 @@ impl Database<'_> {
             return Err(Error::new(Code::DbName, "-d starts with a URI instead of a database name")
                 .hint("write -d NAME or -d NAME,datomic:mem://NAME"));
         }
-        if check_name(name).is_err() {
+        if text != "*" && check_name(name).is_err() {
             return Err(Error::new(Code::DbName, format!("invalid database name {name:?}"))
                 .hint("use up to 128 letters, digits and hyphens"));
         }

@@ -182,7 +182,7 @@ impl PeerServer {
         let peer = Peer::start_on_demand(
             annals_peer::Config {
                 transactors: config.transactors.clone(),
-                selection: config.databases.clone().map_or(Selection::All, Selection::Names),
+                selection: config.served_databases().map_or(Selection::All, Selection::Names),
                 subscriber: v1::SubscriberInfo {
                     id: config.id.clone(),
                     endpoint: endpoint.clone(),

@@ -178,7 +178,7 @@ class Server(Servers):
     def cluster(cls, directory: Path, settings: str = "") -> Iterator[Self]:
         """Runs one transactor, and two peer servers with these TOML lines."""
         web = {name: reserve_address() for name in ("peer-1", "peer-2")}
-        settings += f'\nauth.pairs = ["{PAIR_KEY},{PAIR_SECRET}"]'
+        settings += f'\nauth.pairs = ["{PAIR_KEY},{PAIR_SECRET}"]\ndatabases = ["*"]'
         with cls(directory) as server:
             server.start_cluster(1, 2, lambda name: f'web.listen = "{web[name]}"\n{settings}' if name in web else "")
             server._connect([(name, f"http://{address}") for name, address in web.items()])

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::engine::{Engine, Request, SegmentStore, store_of};
 use crate::intake::{Answer, Intake};
-use crate::machine::{Command, CommandResult, CreateDb, Refusal};
+use crate::machine::{Command, CommandResult, CreateDb, Provenance, Refusal};
 use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, not_leader, unknown_outcome};
 use crate::replica::Replica;
 use crate::replica::committed::{Committed, DatabaseSlot};
@@ -239,8 +239,19 @@ impl<E: Engine> GroupMember<E> {
         options: Options,
         incarnation: Incarnation,
     ) -> Result<Arc<DatabaseSlot<E>>, Error> {
+        self.create_with(name, options, incarnation, Provenance::default()).await
+    }
+
+    /// Like [`GroupMember::create`], with the result of [`GroupMember::check_creation`].
+    pub(crate) async fn create_with(
+        &self,
+        name: &str,
+        options: Options,
+        incarnation: Incarnation,
+        provenance: Provenance,
+    ) -> Result<Arc<DatabaseSlot<E>>, Error> {
         check_name(name)?;
-        let create = CreateDb { incarnation, name: name.to_owned(), options };
+        let create = CreateDb { incarnation, name: name.to_owned(), options, provenance };
         match self.command(&Command::CreateDb(create)).await? {
             CommandResult::Created(_) => {}
             CommandResult::Refused(Refusal::Exists(existing)) if existing == incarnation => {}
@@ -255,7 +266,7 @@ impl<E: Engine> GroupMember<E> {
     /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNKNOWN_OUTCOME`.
     pub async fn drop_database(&self, name: &str) -> Result<Incarnation, Error> {
         let incarnation = self.find(name, None).await?.incarnation;
-        match self.command(&Command::DropDb(incarnation)).await? {
+        match self.command(&self.deletion_of(incarnation)).await? {
             CommandResult::Dropped(incarnation) => Ok(incarnation),
             _ => Err(not_found(name)),
         }

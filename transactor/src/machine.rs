@@ -20,7 +20,7 @@ pub use apply::{Action, CommittedTx, Machine};
 pub(crate) use checkpoint::NO_ROOT;
 pub(crate) use command::COPY_EPOCH;
 pub use command::{
-    BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
+    BuildStart, Command, CreateDb, OpenEpoch, Provenance, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };
 pub(crate) use history::History;
 pub use result::{CommandResult, Refusal, SectionResult};

@@ -61,6 +61,12 @@ impl fmt::Debug for Auth {
 }
 
 impl Auth {
+    /// Whether `pairs` or `pairs_file` is set.
+    #[must_use]
+    pub fn has_writer_pairs(&self) -> bool {
+        !self.pairs.is_empty() || self.pairs_file.is_some()
+    }
+
     pub(super) fn check(&self) -> Result<()> {
         if self.stale_after_ms < MIN_STALE_AFTER_MS {
             let message = format!("auth.stale_after_ms must be at least {MIN_STALE_AFTER_MS}");

@@ -54,7 +54,7 @@ impl Credentials {
     /// Reads the credentials that the configuration names.
     pub(super) fn load(ServerConfig { core: config, jwt, .. }: &ServerConfig) -> Result<Credentials> {
         let access = AccessControl::new(Duration::from_millis(config.auth.stale_after_ms));
-        let (fixed, databases) = (config.auth.parsed_pairs()?, config.databases.clone());
+        let (fixed, databases) = (config.auth.parsed_pairs()?, config.served_databases());
         let admins = config.auth.parsed_admin_pairs()?;
         access.set_pairs_with_admins(fixed.clone(), admins.clone(), databases.clone());
         let file = config.auth.pairs_file.clone();

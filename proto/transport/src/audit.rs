@@ -104,6 +104,7 @@ fn describe(change: &Change) -> String {
         Change::RevokeCertificate(certificate) => format!("revoke certificate {}", certificate.serial),
         Change::RestrictCertificate(principal) => format!("restrict {principal} to its grants"),
         Change::RecordRestore(_) => "record a restore of all databases".to_owned(),
+        Change::MergeNameHistory(history) => format!("merge history of name {}", history.name),
         Change::TokenSecret(_) => "rotate token secret".to_owned(),
     }
 }

@@ -24,6 +24,7 @@ mod principal;
 mod rights;
 pub mod routes;
 mod scope;
+pub mod serial;
 pub(crate) mod token_key;
 mod version;
 pub mod widening;

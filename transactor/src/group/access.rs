@@ -3,7 +3,7 @@
 //! The rules are compiled outside Raft's thread, because that is O(rules). They are confirmed only after they are
 //! installed, so a member that is still replaying its log rejects clients instead of accepting a revoked one.
 
-pub(super) mod review;
+mod review;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -121,6 +121,11 @@ impl<E: Engine> GroupMember<E> {
         }
     }
 
+    /// Keeps this leader from changing the grants until the result is dropped.
+    pub(crate) async fn review_turn(&self) -> tokio::sync::OwnedMutexGuard<()> {
+        Arc::clone(&self.enforcement.turn).lock_owned().await
+    }
+
     /// Applies `changes` to exactly the grants against which they were reviewed. The turn excludes the other requests
     /// of this leader, and the term those of other leaders.
     async fn apply_reviewed(
@@ -128,7 +133,7 @@ impl<E: Engine> GroupMember<E> {
         changes: &[v1::AccessChange],
         lift: &[String],
     ) -> Result<CommandResult, Error> {
-        let turn = Arc::clone(&self.enforcement.turn).lock_owned().await;
+        let turn = self.review_turn().await;
         let term = self.term_as_leader()?;
         let rules = self.current_rules().await?;
         let reviewed = review::review(&rules, changes, lift, |name| self.committed().named(name).is_some())?;

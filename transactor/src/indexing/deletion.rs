@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::ownership;
 use crate::engine::Engine;
 use crate::group::GroupMember;
-use crate::machine::{Command, CommandResult};
+use crate::machine::CommandResult;
 use crate::raft::unknown_outcome;
 use crate::replica::committed::DatabaseSlot;
 
@@ -46,7 +46,7 @@ impl<E: Engine> GroupMember<E> {
     ) -> Result<(Incarnation, v1::DeletedDatabase), Error> {
         // The deletion removes the mark.
         let loss = slot.damage().filter(|damage| damage.is_loss()).map(|damage| damage.error);
-        let CommandResult::Dropped(incarnation) = self.command(&Command::DropDb(slot.incarnation)).await?
+        let CommandResult::Dropped(incarnation) = self.command(&self.deletion_of(slot.incarnation)).await?
         else {
             return Err(not_found(&slot.name));
         };

@@ -7,7 +7,7 @@ use annals_edn::{Code, Error, Subcode};
 
 use crate::engine::{Engine, Restored};
 use crate::group::{GroupMember, blocking};
-use crate::machine::{Command, CommandResult, LOAD_VERSION, RestoreDb, RootHash};
+use crate::machine::{Command, CommandResult, LOAD_VERSION, Provenance, RestoreDb, RootHash};
 use crate::replica::committed::DatabaseSlot;
 
 /// The time for a new leader to apply what its predecessor committed.
@@ -53,7 +53,9 @@ impl<E: Engine> GroupMember<E> {
         let Restored { root: next, options, next_counter, last_instant } = loaded.ok_or_else(changed)?;
         self.replicate_roots(&[root], true).await?;
         let name = name.to_owned();
-        let load = RestoreDb { incarnation, name, options, root: next, next_counter, last_instant };
+        let provenance = Provenance::default();
+        let load =
+            RestoreDb { incarnation, name, options, root: next, next_counter, last_instant, provenance };
         match self.command(&Command::RestoreDb(load)).await? {
             CommandResult::Refused(_) if !is_loaded() => Err(changed()),
             _ => Ok(self.named(slot).await),

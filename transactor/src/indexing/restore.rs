@@ -129,16 +129,28 @@ impl<E: Engine> GroupMember<E> {
         let store = self.store().clone();
         let source = blocking(self, move || incarnation_in(&*store, root)).await?;
         let Restored { root, options, next_counter, last_instant } = restored;
-        let checked = self.check_copy(CopySource { incarnation: source, name: source_name }, name).await;
-        checked.inspect_err(|_| self.store().release_roots(&[root.hash]))?;
+        let source = CopySource { incarnation: source, name: source_name };
+        let release = |_: &Error| self.store().release_roots(&[root.hash]);
+        self.check_copy(source, name).await.inspect_err(release)?;
         self.replicate_roots(&[root.hash], true).await?;
-        let restore =
-            RestoreDb { incarnation, name: name.to_owned(), options, root, next_counter, last_instant };
+        // The grants may have changed in the meantime, and must not change again before the copy is recorded.
+        let turn = self.review_turn().await;
+        let provenance = self.check_copy(source, name).await.inspect_err(release)?;
+        let restore = RestoreDb {
+            incarnation,
+            name: name.to_owned(),
+            options,
+            root,
+            next_counter,
+            last_instant,
+            provenance,
+        };
         match self.command(&Command::RestoreDb(restore)).await? {
             CommandResult::Created(_) => {}
             CommandResult::Refused(Refusal::Exists(existing)) if existing == incarnation => {}
             _ => return Err(exists()),
         }
+        drop(turn);
         let slot = self.committed().get(incarnation).ok_or_else(|| not_found(name))?;
         Ok(self.named(slot).await)
     }

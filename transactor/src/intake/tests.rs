@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::engine::testing::Sums;
-use crate::machine::{Command, CommandResult, CreateDb};
+use crate::machine::{Command, CommandResult, CreateDb, Provenance};
 use crate::raft::{Member, Outcome, RaftConfig};
 use crate::replica::Replica;
 
@@ -55,7 +55,12 @@ impl Rig {
 
     async fn create(&self) {
         let term = self.raft.leadership().borrow().unwrap();
-        let create = CreateDb { incarnation: DB, name: "sums".into(), options: Options::default() };
+        let create = CreateDb {
+            incarnation: DB,
+            name: "sums".into(),
+            options: Options::default(),
+            provenance: Provenance::default(),
+        };
         let outcome = self.raft.propose(Command::CreateDb(create).encode(), term).await.await;
         assert!(matches!(outcome, Outcome::Applied { .. }), "{outcome:?}");
     }
@@ -177,7 +182,8 @@ async fn a_dropped_database_answers_what_waits() {
     rig.transact(1, "add 1").await.unwrap();
     let term = rig.raft.leadership().borrow().unwrap();
     let calls: Vec<_> = (2..50).map(|id| rig.submit(id, "add 1").unwrap()).collect();
-    let outcome = rig.raft.propose(Command::DropDb(DB).encode(), term).await.await;
+    let outcome =
+        rig.raft.propose(Command::DropDb { incarnation: DB, wall_ms: None }.encode(), term).await.await;
     assert!(matches!(outcome, Outcome::Applied { result: CommandResult::Dropped(DB), .. }));
     for call in calls {
         let answer = tokio::time::timeout(DEADLINE, call).await.unwrap().unwrap();

@@ -7,12 +7,14 @@
 use std::sync::Arc;
 
 use annals_db::Incarnation;
+use annals_store::internal::is_self_contained;
+use annals_transport::auth::widening::ANY_DATABASE;
 use bytes::Bytes;
 
 use super::LogPosition;
 use super::checkpoint::Journal;
 use super::command::{
-    BuildStart, COPY_EPOCH, Command, CreateDb, PublishRoot, RestoreDb, RetireRoots, Section,
+    BuildStart, COPY_EPOCH, Command, CreateDb, Provenance, PublishRoot, RestoreDb, RetireRoots, Section,
 };
 use super::history::{History, Timeline};
 use super::result::{CommandResult, Refusal, SectionResult};
@@ -139,7 +141,7 @@ pub(super) fn apply(
         Command::OpenEpoch(_) => open_epoch(state, index, actions),
         Command::Batch { epoch, sections } => batch(state, *epoch, sections, actions),
         Command::CreateDb(create) => create_db(state, index, create, actions),
-        Command::DropDb(incarnation) => drop_db(state, index, *incarnation, actions),
+        Command::DropDb { incarnation, wall_ms } => drop_db(state, index, *incarnation, *wall_ms, actions),
         Command::BuildStart(start) => build_start(state, index, start),
         Command::BuildAbort(build) => {
             state.builds.remove(build);
@@ -160,6 +162,11 @@ fn finalize(state: &mut State, index: u64, command: &Finalize, actions: &mut Vec
     if !has_recorded_deletions {
         let mut rules = Arc::clone(&state.rules);
         rules.record_missing(index, |name| state.named(name).is_some());
+        // Earlier versions did not record the source of a copy.
+        let unknown = Provenance { sources: vec![ANY_DATABASE.to_owned()], ..Provenance::default() };
+        for (incarnation, copy) in state.databases.iter().filter(|(id, _)| !is_self_contained(**id)) {
+            rules.begin_history(index, &copy.name, *incarnation, &unknown);
+        }
         state.rules = rules;
     }
     result
@@ -231,7 +238,7 @@ fn create_db(state: &mut State, index: u64, create: &CreateDb, actions: &mut Vec
         last_instant: 0,
         roots: Vec::new(),
     };
-    insert(state, index, create.incarnation, database, actions)
+    insert(state, index, create.incarnation, database, &create.provenance, actions)
 }
 
 fn restore_db(
@@ -249,7 +256,7 @@ fn restore_db(
         last_instant: restore.last_instant,
         roots: vec![restore.root],
     };
-    insert(state, index, restore.incarnation, database, actions)
+    insert(state, index, restore.incarnation, database, &restore.provenance, actions)
 }
 
 /// Roots are numbered consecutively, so the number of the loaded root identifies its base.
@@ -275,6 +282,7 @@ fn insert(
     index: u64,
     incarnation: Incarnation,
     database: Database,
+    provenance: &Provenance,
     actions: &mut Vec<Action>,
 ) -> CommandResult {
     if let Some(known) = state.named(&database.name) {
@@ -284,7 +292,8 @@ fn insert(
         return CommandResult::Refused(Refusal::Exists(incarnation));
     }
     // The leader has checked that the grants of a deleted database may apply to this one.
-    if state.rules.record_creation(index, &database.name) {
+    let has_grants = state.rules.record_creation(index, &database.name);
+    if state.rules.begin_history(index, &database.name, incarnation, provenance) || has_grants {
         actions.push(Action::RulesChanged);
     }
     state.insert(incarnation, database);
@@ -296,12 +305,16 @@ fn drop_db(
     state: &mut State,
     index: u64,
     incarnation: Incarnation,
+    wall_ms: Option<i64>,
     actions: &mut Vec<Action>,
 ) -> CommandResult {
     let Some(database) = state.remove(incarnation) else {
         return CommandResult::Refused(Refusal::NotFound);
     };
-    if state.rules.record_deletion(index, &database.name, incarnation) {
+    state.rules.record_deletion(index, &database.name, incarnation);
+    // The time is missing if the entry was proposed just before version 6 was finalized.
+    let deleted_ms = wall_ms.unwrap_or(database.last_instant);
+    if state.rules.end_history(index, &database.name, incarnation, deleted_ms) {
         actions.push(Action::RulesChanged);
     }
     state.builds.retain(|_, build| build.incarnation != incarnation);

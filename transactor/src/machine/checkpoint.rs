@@ -91,7 +91,7 @@ impl Journal {
 
     /// Records a command that is not a batch.
     pub(super) fn record(&mut self, position: LogPosition, bytes: usize, command: Command) {
-        if let Command::DropDb(incarnation) = command {
+        if let Command::DropDb { incarnation, .. } = command {
             self.drops.insert(incarnation, position);
         }
         self.push(position, bytes, Change::Command(Box::new(command)));
@@ -181,7 +181,9 @@ impl Journal {
                     }
                 }
                 Change::Command(command) => match &**command {
-                    Command::DropDb(id) if open.remove(id) && omits_deleted => covered = count + 1,
+                    Command::DropDb { incarnation: id, .. } if open.remove(id) && omits_deleted => {
+                        covered = count + 1
+                    }
                     // Its root is gone, and no later one is adopted yet. A rejected restore has created no database.
                     Command::RestoreDb(RestoreDb { incarnation: id, root, .. })
                         if uncovered(id, root.covers_t)

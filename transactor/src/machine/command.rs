@@ -1,6 +1,6 @@
 //! The log's commands and their encoding. Released encodings are frozen: a new command gets a new tag, and a changed
 //! one a new version. A command may be proposed only if every member can apply it: kind 10 after they have all
-//! confirmed that, kind 11 from cluster version 2 on, and kind 12 from version 4 on.
+//! confirmed that, kind 11 from cluster version 2 on, kind 12 from version 4 on, and kinds 13 to 15 from version 6 on.
 //!
 //! ```text
 //! command      version u8 = 1 | kind u8 | fields
@@ -17,6 +17,10 @@
 //! 10 Finalize     cluster_version u32 | token_secret 32
 //! 11 ChangeAccess max_rules u32 | max_bytes u32 | changes u32 { annals.v1.AccessChange bytes }
 //! 12 RestoreDb    as 9, for a bulk load
+//! 13 CreateDb     as 3 | provenance
+//! 14 RestoreDb    as 9 | provenance
+//!    provenance   predecessors u32 { incarnation 16 } | sources u32 { text } | creator text
+//! 15 DropDb       as 4 | wall_ms i64
 //! ```
 //!
 //! The transactions of a section are numbered `first_t, first_t + 1, …`. A batch of the epoch 2^64 - 1 is a
@@ -46,6 +50,9 @@ const RESTORE_DB: u8 = 9;
 const FINALIZE: u8 = 10;
 const CHANGE_ACCESS: u8 = 11;
 const LOAD_DB: u8 = 12;
+const CREATE_DB_WITH_PROVENANCE: u8 = 13;
+const RESTORE_DB_WITH_PROVENANCE: u8 = 14;
+const DROP_DB_WITH_TIME: u8 = 15;
 
 /// The epoch of a batch that is a copy of committed transactions. It never opens, so the batch changes no state.
 pub(crate) const COPY_EPOCH: u64 = u64::MAX;
@@ -65,7 +72,12 @@ pub enum Command {
     /// Creates an empty database.
     CreateDb(CreateDb),
     /// Deletes a database.
-    DropDb(Incarnation),
+    DropDb {
+        /// The database.
+        incarnation: Incarnation,
+        /// The leader's wall clock, from cluster version 6 on.
+        wall_ms: Option<i64>,
+    },
     /// Announces an index build. The entry's log index is the build number.
     BuildStart(BuildStart),
     /// Ends a build without a root.
@@ -97,6 +109,25 @@ pub struct RestoreDb {
     pub next_counter: u64,
     /// The `:db/txInstant` of the root's t.
     pub last_instant: i64,
+    /// Empty in a bulk load.
+    pub provenance: Provenance,
+}
+
+/// Where a new database comes from, for the history of its name. Empty before cluster version 6.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Provenance {
+    /// The incarnation that it restores under that one's own name.
+    pub predecessor: Option<Incarnation>,
+    /// The other databases whose data it has.
+    pub sources: Vec<String>,
+    /// The principal whose certificate names the database and creates it, or the empty string.
+    pub creator: String,
+}
+
+impl Provenance {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl RestoreDb {
@@ -166,6 +197,8 @@ pub struct CreateDb {
     pub name: String,
     /// Immutable after creation.
     pub options: Options,
+    /// It has at most a creator.
+    pub provenance: Provenance,
 }
 
 /// See [`Command::BuildStart`].
@@ -215,15 +248,13 @@ impl Command {
                 out.put_i64_le(open.wall_ms);
             }
             Command::Batch { epoch, sections } => put_batch(&mut out, *epoch, sections),
-            Command::CreateDb(create) => {
-                out.put_u8(CREATE_DB);
-                put_incarnation(&mut out, create.incarnation);
-                put_bytes(&mut out, create.name.as_bytes());
-                out.put_u8(options_to_byte(create.options));
-            }
-            Command::DropDb(incarnation) => {
-                out.put_u8(DROP_DB);
+            Command::CreateDb(create) => put_create(&mut out, create),
+            Command::DropDb { incarnation, wall_ms } => {
+                out.put_u8(if wall_ms.is_some() { DROP_DB_WITH_TIME } else { DROP_DB });
                 put_incarnation(&mut out, *incarnation);
+                if let Some(wall_ms) = wall_ms {
+                    out.put_i64_le(*wall_ms);
+                }
             }
             Command::BuildStart(start) => {
                 out.put_u8(BUILD_START);
@@ -266,7 +297,14 @@ impl Command {
             OPEN_EPOCH => Command::OpenEpoch(get_open_epoch(&mut reader)?),
             BATCH => get_batch(&mut reader)?,
             CREATE_DB => Command::CreateDb(get_create(&mut reader)?),
-            DROP_DB => Command::DropDb(get_incarnation(&mut reader)?),
+            CREATE_DB_WITH_PROVENANCE => {
+                let create = get_create(&mut reader)?;
+                Command::CreateDb(CreateDb { provenance: get_provenance(&mut reader)?, ..create })
+            }
+            DROP_DB => Command::DropDb { incarnation: get_incarnation(&mut reader)?, wall_ms: None },
+            DROP_DB_WITH_TIME => {
+                Command::DropDb { incarnation: get_incarnation(&mut reader)?, wall_ms: Some(reader.i64()?) }
+            }
             BUILD_START => {
                 let (incarnation, base) = (get_incarnation(&mut reader)?, get_base(&mut reader)?);
                 Command::BuildStart(BuildStart { incarnation, base })
@@ -275,6 +313,10 @@ impl Command {
             PUBLISH_ROOT => Command::PublishRoot(get_publish(&mut reader)?),
             RETIRE_ROOTS => Command::RetireRoots(get_retire(&mut reader)?),
             RESTORE_DB | LOAD_DB => Command::RestoreDb(get_restore(&mut reader)?),
+            RESTORE_DB_WITH_PROVENANCE => {
+                let restore = get_restore(&mut reader)?;
+                Command::RestoreDb(RestoreDb { provenance: get_provenance(&mut reader)?, ..restore })
+            }
             FINALIZE => {
                 let (version, token_secret) = (supported(reader.u32()?)?, reader.array()?);
                 Command::Finalize(Finalize { version, token_secret })
@@ -289,7 +331,7 @@ impl Command {
     /// Whether applying this encoded command reads segments, which may take a while.
     #[must_use]
     pub fn reads_segments(encoded: &[u8]) -> bool {
-        matches!(encoded.get(1), Some(&(RESTORE_DB | LOAD_DB)))
+        matches!(encoded.get(1), Some(&(RESTORE_DB | LOAD_DB | RESTORE_DB_WITH_PROVENANCE)))
     }
 
     /// Whether this encoded command is a batch of [`COPY_EPOCH`].
@@ -334,14 +376,48 @@ fn put_publish(out: &mut BytesMut, publish: &PublishRoot) {
     publish.holders.iter().for_each(|node| out.put_u64_le(*node));
 }
 
+fn put_create(out: &mut BytesMut, create: &CreateDb) {
+    out.put_u8(if create.provenance.is_empty() { CREATE_DB } else { CREATE_DB_WITH_PROVENANCE });
+    put_incarnation(out, create.incarnation);
+    put_bytes(out, create.name.as_bytes());
+    out.put_u8(options_to_byte(create.options));
+    put_provenance(out, &create.provenance);
+}
+
 fn put_restore(out: &mut BytesMut, restore: &RestoreDb) {
-    out.put_u8(if restore.is_load() { LOAD_DB } else { RESTORE_DB });
+    out.put_u8(match restore {
+        _ if !restore.provenance.is_empty() => RESTORE_DB_WITH_PROVENANCE,
+        _ if restore.is_load() => LOAD_DB,
+        _ => RESTORE_DB,
+    });
     put_incarnation(out, restore.incarnation);
     put_bytes(out, restore.name.as_bytes());
     out.put_u8(options_to_byte(restore.options));
     put_root(out, &restore.root);
     out.put_u64_le(restore.next_counter);
     out.put_i64_le(restore.last_instant);
+    put_provenance(out, &restore.provenance);
+}
+
+/// Writes nothing for an empty one.
+fn put_provenance(out: &mut BytesMut, provenance: &Provenance) {
+    if provenance.is_empty() {
+        return;
+    }
+    put_count(out, usize::from(provenance.predecessor.is_some()));
+    if let Some(predecessor) = provenance.predecessor {
+        put_incarnation(out, predecessor);
+    }
+    put_count(out, provenance.sources.len());
+    provenance.sources.iter().for_each(|source| put_bytes(out, source.as_bytes()));
+    put_bytes(out, provenance.creator.as_bytes());
+}
+
+fn get_provenance(reader: &mut Reader) -> Result<Provenance, Malformed> {
+    let predecessor = (reader.count(16)? != 0).then(|| get_incarnation(reader)).transpose()?;
+    let count = reader.count(4)?;
+    let sources = (0..count).map(|_| reader.text()).collect::<Result<_, _>>()?;
+    Ok(Provenance { predecessor, sources, creator: reader.text()? })
 }
 
 fn put_access(out: &mut BytesMut, access: &ChangeAccess) {
@@ -370,6 +446,7 @@ fn get_restore(reader: &mut Reader) -> Result<RestoreDb, Malformed> {
         root: get_root(reader)?,
         next_counter: reader.u64()?,
         last_instant: reader.i64()?,
+        provenance: Provenance::default(),
     })
 }
 
@@ -399,7 +476,8 @@ fn get_batch(reader: &mut Reader) -> Result<Command, Malformed> {
 
 fn get_create(reader: &mut Reader) -> Result<CreateDb, Malformed> {
     let incarnation = get_incarnation(reader)?;
-    Ok(CreateDb { incarnation, name: reader.text()?, options: options_from_byte(reader.u8()?)? })
+    let (name, options) = (reader.text()?, options_from_byte(reader.u8()?)?);
+    Ok(CreateDb { incarnation, name, options, provenance: Provenance::default() })
 }
 
 fn get_publish(reader: &mut Reader) -> Result<PublishRoot, Malformed> {

@@ -4,12 +4,14 @@
 //! command carries its own limits, so that a release with other checks or limits still applies it in the same way.
 
 mod deletions;
+mod histories;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use annals_transport::auth::CLUSTER_VERSION;
+pub(crate) use annals_transport::auth::widening::RESTRICTIONS_VERSION;
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
@@ -33,8 +35,6 @@ pub(crate) const LOAD_VERSION: u32 = 4;
 pub(crate) const RECOVERY_VERSION: u32 = 5;
 /// The first cluster version whose roots may have several levels of client ids.
 pub(crate) const ID_LEVELS_VERSION: u32 = 5;
-/// The first cluster version whose rules record restricted certificates, and the deleted databases of grants.
-pub(crate) const RESTRICTIONS_VERSION: u32 = 6;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]
@@ -60,6 +60,7 @@ enum Kind {
     Grant,
     Certificate,
     Restriction,
+    History,
 }
 
 #[derive(PartialEq)]
@@ -69,6 +70,7 @@ enum Rule {
     Certificate(v1::RevokedCertificate),
     /// The principal of a certificate that has only its grants.
     Restriction(String),
+    History(v1::NameHistory),
 }
 
 /// The previous content of each name that a command has changed, oldest first.
@@ -129,7 +131,7 @@ impl Rules {
     /// Whether there is no key, no grant, and no revoked or restricted certificate.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.by_name.is_empty()
+        self.by_name.keys().all(|(kind, _)| *kind == Kind::History)
     }
 
     /// The grants, in the order of their names.
@@ -188,6 +190,7 @@ impl Rules {
                 Rule::Grant(grant) => message.grants.push(grant.clone()),
                 Rule::Certificate(revoked) => message.revoked_certificates.push(revoked.clone()),
                 Rule::Restriction(principal) => message.restricted_certificates.push(principal.clone()),
+                Rule::History(history) => message.name_histories.push(history.clone()),
             }
         }
         message
@@ -207,7 +210,8 @@ impl Rules {
         let grants = message.grants.into_iter().map(Rule::Grant);
         let certificates = message.revoked_certificates.into_iter().map(Rule::Certificate);
         let restrictions = message.restricted_certificates.into_iter().map(Rule::Restriction);
-        for rule in keys.chain(grants).chain(certificates).chain(restrictions) {
+        let histories = message.name_histories.into_iter().map(Rule::History);
+        for rule in keys.chain(grants).chain(certificates).chain(restrictions).chain(histories) {
             rules.set(rule.name(), Some(Arc::new(rule)));
         }
         Ok(rules)
@@ -278,6 +282,7 @@ impl Rules {
             Change::RecordRestore(backup) => {
                 self.restored_from.replace(backup.clone()).as_ref() != Some(backup)
             }
+            Change::MergeNameHistory(history) => self.merge_history(history, undo),
             Change::TokenSecret(secret) => {
                 std::mem::replace(&mut self.token_secret, secret.clone()) != *secret
             }
@@ -344,6 +349,7 @@ impl Rule {
             Rule::Grant(grant) => (Kind::Grant, grant.name.as_str().into()),
             Rule::Certificate(revoked) => (Kind::Certificate, revoked.serial.as_str().into()),
             Rule::Restriction(principal) => (Kind::Restriction, principal.as_str().into()),
+            Rule::History(history) => (Kind::History, history.name.as_str().into()),
         }
     }
 
@@ -351,7 +357,7 @@ impl Rule {
         match self {
             Rule::Key(key) => Some(&key.principal),
             Rule::Grant(grant) => Some(&grant.principal),
-            Rule::Certificate(_) | Rule::Restriction(_) => None,
+            Rule::Certificate(_) | Rule::Restriction(_) | Rule::History(_) => None,
         }
     }
 
@@ -361,6 +367,7 @@ impl Rule {
             Rule::Grant(grant) => grant.encoded_len(),
             Rule::Certificate(revoked) => revoked.encoded_len(),
             Rule::Restriction(principal) => principal.encoded_len(),
+            Rule::History(history) => history.encoded_len(),
         }
     }
 }

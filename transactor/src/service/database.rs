@@ -38,8 +38,8 @@ impl<E: Engine> Service<E> {
         options: Options,
         incarnation: Incarnation,
     ) -> Result<v1::CreateDatabaseResponse, Error> {
-        self.group.check_creation(&call.name, caller).await?;
-        match self.group.create(&call.name, options, incarnation).await {
+        let provenance = self.group.check_creation(&call.name, caller).await?;
+        match self.group.create_with(&call.name, options, incarnation, provenance).await {
             Ok(slot) => Ok(v1::CreateDatabaseResponse { database: Some(slot.info()), created: true }),
             Err(error) if error.code() == Code::DbExists && call.if_not_exists => {
                 let slot = self.group.database(&call.name, None)?;

@@ -39,7 +39,7 @@ pub enum CertCommand {
         role: ClientRole,
         /// A database that the role applies to, or '*' for all; may be repeated. A reader or a writer needs it
         ///
-        /// An admin of all databases also manages the cluster.
+        /// An admin without it has all databases and manages the cluster, and cannot have '*'.
         #[arg(long, value_name = "NAME", num_args = 1.., required_if_eq_any = NEEDS_DATABASES)]
         database: Vec<String>,
         #[command(flatten)]

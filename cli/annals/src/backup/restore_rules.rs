@@ -15,9 +15,6 @@ use super::inventory::{cluster_identity, recorded};
 use super::manifest::{Manifest, RecordedRules};
 use crate::commands::access;
 
-/// The first cluster version whose grants record their deleted databases.
-const DELETED_GRANTS_VERSION: u32 = 6;
-
 /// What to do before any database is restored.
 #[derive(Debug, PartialEq)]
 pub enum RulesAction {
@@ -105,25 +102,6 @@ pub(super) fn missing_restrictions(wanted: &Value, current: &Value) -> usize {
     difference(wanted, current).iter().filter(restricts).count()
 }
 
-/// The export of `rules` for a cluster of version `target`. If their own cluster did not record which databases of its
-/// grants were deleted, this does, so that those grants do not open the next database of that name.
-pub fn export_for(rules: &RecordedRules, manifest: &Manifest, target: u32) -> Value {
-    let mut export = rules.export.clone();
-    if rules.cluster_version >= DELETED_GRANTS_VERSION || target < DELETED_GRANTS_VERSION {
-        return export;
-    }
-    let current: HashSet<&str> = manifest.current().map(|(_, record)| record.name.as_str()).collect();
-    for grant in export["grants"].as_array_mut().into_iter().flatten() {
-        let names = grant["databases"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let deleted = names.filter(|name| !name.ends_with('*') && !current.contains(name));
-        let deleted = Vec::from_iter(deleted.map(|name| json!({"name": name, "incarnation": ""})));
-        if !deleted.is_empty() {
-            grant["deleted_databases"] = Value::Array(deleted);
-        }
-    }
-    export
-}
-
 /// The entries of the export `first` that `second` does not have, each with the name of its list.
 fn difference<'a>(first: &'a Value, second: &Value) -> Vec<(&'a str, &'a Value)> {
     let known: HashSet<(&str, Value)> = entries(second).map(|(list, entry)| (list, essence(entry))).collect();
@@ -148,8 +126,9 @@ pub(super) fn has_entries(export: &Value) -> bool {
     entries(export).next().is_some()
 }
 
+/// The histories of names are omitted, because every cluster adds its own.
 fn entries(export: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    let lists = export.as_object().into_iter().flatten();
+    let lists = export.as_object().into_iter().flatten().filter(|(list, _)| *list != "name_histories");
     lists.flat_map(|(list, entries)| {
         entries.as_array().into_iter().flatten().map(|entry| (list.as_str(), entry))
     })

@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use annals_client::{Client, Code, Error};
 use annals_transport::auth::check_change;
 use annals_transport::auth::keys::random_secret;
+use annals_transport::auth::widening::{RESTRICTIONS_VERSION, Transition};
 use annals_transport::process::settings::nearest;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
@@ -64,8 +65,22 @@ async fn update(client: &Client, changes: Vec<Change>) -> Result<usize, Error> {
 /// Like [`update`], but permits lifting the policies of the grants in `lift`.
 async fn update_lifting(client: &Client, changes: Vec<Change>, lift: &[String]) -> Result<usize, Error> {
     changes.iter().try_for_each(validate)?;
+    let is_of_grant = |change: &Change| {
+        matches!(change, Change::CreateGrant(_) | Change::ReplaceGrant(_) | Change::RemoveGrant(_))
+    };
+    if changes.iter().any(is_of_grant) {
+        check_lifts(&client.list_access().await?, &changes, lift)?;
+    }
     let response = client.update_access_lifting(changes, lift).await?;
     Ok(response.changed.into_iter().filter(|changed| *changed).count())
+}
+
+/// Checks what the leader checks, as long as it may be of a release that does not.
+fn check_lifts(current: &v1::AccessRules, changes: &[Change], lift: &[String]) -> Result<(), Error> {
+    if current.cluster_version >= RESTRICTIONS_VERSION {
+        return Ok(());
+    }
+    Transition::new(&current.grants, changes).check(lift, current.cluster_version)
 }
 
 fn validate(change: &Change) -> Result<(), Error> {

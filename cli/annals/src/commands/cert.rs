@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_edn::internal::counted;
+use annals_edn::{Code, Error};
 use annals_transport::auth::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};
 
@@ -28,6 +29,11 @@ pub fn run(command: CertCommand) -> Outcome {
             let authority = Authority::open(&directory.dir)?.lasting(duration_of(&validity));
             let identity = Identity::client(authority.cluster(), &name, role_of(role).as_slice())?;
             let covers_all = database.iter().any(|name| name == "*");
+            if covers_all && matches!(role, ClientRole::Admin) {
+                let message = "a certificate cannot make an admin of all databases without making it one of the cluster";
+                let hint = "omit --database for an admin of the cluster, or use --role none and a grant with --database '*'";
+                return Err(Error::new(Code::InvalidArgument, message).hint(hint).into());
+            }
             let identity = if covers_all { identity } else { identity.limited_to(&database)? };
             announce(
                 &authority.issue(&identity, &[], &directory.dir, &format!("client-{name}"))?,

@@ -12,7 +12,7 @@ use super::control::AccessControl;
 use super::identity::Role;
 use super::principal::Principal;
 use super::rights::RowPolicy;
-use super::routes::{Access, Route, ScopeRule};
+use super::routes::{Access, Route, ScopeRule, WhileStale};
 use super::scope::{Scope, role_missing};
 use super::token_key::TokenKey;
 use super::{claims, forwarding};
@@ -188,7 +188,9 @@ impl Caller {
         };
         let caller = principal.map_or_else(|| Ok(self.clone()), |principal| self.replaced_by(principal))?;
         if let Some(access) = &self.access {
-            access.check_confirmed(&caller.principal, false)?;
+            // The permit of the call decides whether its route serves nodes.
+            let exceptions = WhileStale { serves_nodes: true, serves_admins: false };
+            access.check_confirmed(&caller.principal, exceptions)?;
         }
         Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..caller })
     }

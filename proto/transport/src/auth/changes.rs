@@ -7,6 +7,7 @@ use annals_wire::v1::access_change::Change;
 use super::claims::{self, parse_claims};
 use super::identity::{Role, check_database, check_name};
 use super::policy_text::read_predicate;
+use super::widening::ANY_DATABASE;
 use super::{issuer, keys};
 
 /// The maximum length of a grant name, a claim name, a JWT subject, a function name or a note.
@@ -59,6 +60,7 @@ fn check_fields(change: &v1::AccessChange) -> Result<(), Error> {
         Some(Change::RecordRestore(backup)) => {
             require(matches!(backup.cluster.len(), 0 | 16), "the cluster of a backup must have 16 bytes")
         }
+        Some(Change::MergeNameHistory(history)) => check_history(history),
         Some(Change::TokenSecret(secret)) => {
             require(secret.len() == 32, "the token secret must have 32 bytes")
         }
@@ -130,6 +132,17 @@ fn check_databases(grant: &v1::Grant, role: Role) -> Result<(), Error> {
         require(grant.databases.contains(name), "a deleted database must be one that the grant names")?;
         require(matches!(incarnation.len(), 0 | 16), "an incarnation must have 16 bytes")
     })
+}
+
+fn check_history(history: &v1::NameHistory) -> Result<(), Error> {
+    check_count("sources", history.sources.len(), MAX_LISTED)?;
+    check_count("incarnations", history.incarnations.len(), MAX_LISTED)?;
+    for name in history.sources.iter().chain([&history.name]).filter(|name| *name != ANY_DATABASE) {
+        check_database(name).map_err(as_argument)?;
+    }
+    require(history.incarnations.iter().all(|it| it.len() == 16), "an incarnation must have 16 bytes")?;
+    require(history.deleted_ms >= 0 && history.reused_ms >= 0, "a deletion cannot precede 1970")?;
+    if history.creator.is_empty() { Ok(()) } else { check_principal(&history.creator) }
 }
 
 /// Checks that grants can name `principal`.

@@ -23,6 +23,7 @@ use arc_swap::ArcSwap;
 use super::claims::Claims;
 use super::identity::Role;
 use super::principal::{Credential, Fingerprint, Principal, Source};
+use super::routes::WhileStale;
 use super::scope::role_missing;
 use super::version::RULES_VERSION;
 use super::{changes, forwarding, issuer, keys};
@@ -378,14 +379,14 @@ impl AccessControl {
             .with(REASON, "stale"))
     }
 
-    /// Fails if `principal` is a client and the rules are stale, because it may have been revoked or restricted since.
-    /// If the request `is_for_recovery`, the certificate of an admin is accepted, and the request is audited.
-    pub(super) fn check_confirmed(&self, principal: &Principal, is_for_recovery: bool) -> Result<(), Error> {
-        if principal.has(Role::Node) || principal.is_anonymous() {
+    /// Fails if the rules are stale, because `principal` may have been revoked or restricted since, unless one of the
+    /// `exceptions` covers it.
+    pub(super) fn check_confirmed(&self, principal: &Principal, exceptions: WhileStale) -> Result<(), Error> {
+        if exceptions.serves_nodes && principal.has(Role::Node) || principal.is_anonymous() {
             return Ok(());
         }
         match self.check_fresh() {
-            Err(_) if is_for_recovery && principal.is_admin_certificate() => {
+            Err(_) if exceptions.serves_admins && principal.is_admin_certificate() => {
                 note(|noted| noted.has_stale_rules = true);
                 Ok(())
             }

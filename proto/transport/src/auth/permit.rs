@@ -14,7 +14,7 @@ use super::control::{AccessControl, REASON, rejected};
 use super::denial::unknown_outcome;
 use super::identity::Role;
 use super::principal::Principal;
-use super::routes::{Protocol, Route, UPDATE_ACCESS_PATH};
+use super::routes::{Protocol, Route, UPDATE_ACCESS_PATH, WhileStale};
 use crate::context::note_caller;
 
 /// How often the permit of a waiting call is checked.
@@ -31,7 +31,7 @@ pub(crate) struct Permit {
     /// The latest cluster version that the sender supports, if it is a node.
     node_version: Option<u32>,
     can_change: bool,
-    is_for_recovery: bool,
+    while_stale: WhileStale,
     has_grace: bool,
     /// When a check first failed.
     lapsed: Option<Instant>,
@@ -54,8 +54,8 @@ impl Permit {
             Some(principal) => (principal, Some(sender)),
             None => (sender, None),
         };
-        let is_for_recovery = route.is_for_recovery();
-        access.check_confirmed(&principal, is_for_recovery)?;
+        let while_stale = route.while_stale();
+        access.check_confirmed(&principal, while_stale)?;
         let mut caller = Caller::authorize(principal, route)?;
         caller.access = Some(access.clone());
         Ok(Self {
@@ -63,7 +63,7 @@ impl Permit {
             forwarder,
             node_version,
             can_change: route.can_change(),
-            is_for_recovery,
+            while_stale,
             has_grace: route.path == UPDATE_ACCESS_PATH,
             lapsed: None,
         })
@@ -72,7 +72,7 @@ impl Permit {
     /// Authorizes the same principal for `route`, in place of the route of this permit.
     pub(crate) fn rerouted(&self, route: &Route) -> Result<Self, Error> {
         let caller = self.caller.on_route(route)?;
-        Ok(Self { caller, can_change: route.can_change(), is_for_recovery: false, ..self.clone() })
+        Ok(Self { caller, can_change: route.can_change(), while_stale: route.while_stale(), ..self.clone() })
     }
 
     /// Authorizes the same principal for a further call, which is the current request.
@@ -113,7 +113,7 @@ impl Permit {
     fn renew(&mut self) -> Result<(), Error> {
         let Some(access) = &self.caller.access else { return Ok(()) };
         check_version(access, self.node_version)?;
-        access.check_confirmed(&self.caller.principal, self.is_for_recovery)?;
+        access.check_confirmed(&self.caller.principal, self.while_stale)?;
         if let Some(forwarder) = &mut self.forwarder
             && let Some(renewed) = access.renew(forwarder)?
         {

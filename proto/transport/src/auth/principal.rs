@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::claims::{self, Claims};
 use super::identity::{Identity, Role, encode_identities};
 use super::rights::{Grant, Rights, RowPolicy};
+use super::serial;
 use super::token_key::{Fingerprints, TokenKey};
 use crate::context::Party;
 
@@ -161,15 +162,30 @@ impl Principal {
             identities.first().map_or_else(|| "a certificate without names".to_owned(), ToString::to_string);
         let principal = Self::with_id(&id, Credential::Certificate { serial: None }, Claims::default());
         let principal = Self { name, identities, ..principal };
-        let grants = principal.certificate_roles().collect();
+        let grants = principal.certificate_roles(&[]);
         principal.with_built_in(grants)
     }
 
-    /// The roles that are written in its certificate, as grants.
-    pub(super) fn certificate_roles(&self) -> impl Iterator<Item = Arc<Grant>> {
-        let built_in =
-            |identity: &Identity| Some(Grant::built_in(&self.id, identity.role()?, identity.databases()));
-        self.identities.iter().filter_map(built_in)
+    /// The roles that are written in its certificate, as grants, without the databases in `omitted`.
+    pub(super) fn certificate_roles(&self, omitted: &[String]) -> Vec<Arc<Grant>> {
+        let built_in = |identity: &Identity| {
+            let mut databases = identity.databases().to_vec();
+            databases.retain(|name| !omitted.contains(name));
+            // The empty list would stand for all databases.
+            if databases.is_empty() && !identity.databases().is_empty() {
+                return None;
+            }
+            Some(Grant::built_in(&self.id, identity.role()?, &databases))
+        };
+        self.identities.iter().filter_map(built_in).collect()
+    }
+
+    /// When its certificate was issued, in milliseconds since 1970, if that is known.
+    pub(super) fn issued_ms(&self) -> Option<i64> {
+        match &self.credential {
+            Credential::Certificate { serial: Some(number) } => serial::issued_ms(number),
+            _ => None,
+        }
     }
 
     /// A principal that has no rights yet.
@@ -233,9 +249,9 @@ impl Principal {
         matches!(self.credential, Credential::Certificate { .. })
     }
 
-    /// Whether it is a client with the certificate of an admin of the cluster.
+    /// Whether it has the certificate of a node, or of an admin of the cluster.
     pub(super) fn is_admin_certificate(&self) -> bool {
-        self.is_certificate() && self.rights.role_everywhere == Some(Role::Admin)
+        self.is_certificate() && self.has_everywhere(Role::Admin)
     }
 
     /// Whether it is the caller without a credential.

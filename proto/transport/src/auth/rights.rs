@@ -53,6 +53,8 @@ pub(super) struct Rights {
     pub(super) has_policy: bool,
     /// The principal has or had a policy, so the role in its certificate does not apply.
     pub(super) is_restricted: bool,
+    /// The names in its certificate that do not apply, because other databases have taken them since.
+    pub(super) reused_names: Vec<String>,
     /// The principal's grants whose conditions its claims do not meet. Set only for an explanation.
     pub(super) unmet: Vec<Arc<Grant>>,
 }

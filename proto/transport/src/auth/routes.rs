@@ -51,8 +51,18 @@ impl Route {
         }
     }
 
+    /// Who is served while the rules are stale.
+    pub(super) fn while_stale(&self) -> WhileStale {
+        const CLIENT_SERVICES: [&str; 2] = ["/annals.v1.QueryService/", "/annals.v1.LiveService/"];
+        let is_for_clients = match self.protocol {
+            Protocol::Grpc => CLIENT_SERVICES.iter().any(|service| self.path.starts_with(service)),
+            Protocol::Http => self.path != METRICS_PATH,
+        };
+        WhileStale { serves_nodes: !is_for_clients, serves_admins: self.is_for_recovery() }
+    }
+
     /// Whether an admin needs it to diagnose a lost quorum, or to save the log of a peer server (docs/runbooks.md).
-    pub(super) fn is_for_recovery(&self) -> bool {
+    fn is_for_recovery(&self) -> bool {
         matches!(
             self.path,
             "/annals.v1.AdminService/Status"
@@ -63,6 +73,15 @@ impl Route {
                 | METRICS_PATH
         )
     }
+}
+
+/// The callers that a server accepts although it cannot know whether they have been revoked.
+#[derive(Clone, Copy)]
+pub(super) struct WhileStale {
+    /// Nodes call the route, so the cluster could not recover without it.
+    pub(super) serves_nodes: bool,
+    /// The certificate of a node or of an admin of the cluster is accepted, and the request is audited.
+    pub(super) serves_admins: bool,
 }
 
 /// What a route requires of its caller.

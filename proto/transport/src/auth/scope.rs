@@ -121,6 +121,17 @@ pub(super) fn remedy(principal: &Principal, role: Role, database: Option<&str>) 
         None => " --database '*'".to_owned(),
     };
     let (id, name) = (principal.id(), role.as_str());
+    let reused = principal.rights.reused_names.iter().find(|reused| database.is_none_or(|it| it == *reused));
+    if let Some(reused) = reused
+        && role != Role::Node
+        && !principal.rights.is_restricted
+    {
+        return format!(
+            "the certificate may be for an earlier database called {reused}; issue a new one with \
+             `annals cert client`, or add a grant with \
+             `annals access grant create NAME --principal {id} --role {name} --database {reused}`"
+        );
+    }
     match principal.credential {
         _ if role == Role::Node => "only transactors and peer servers can make this request".to_owned(),
         Credential::Pair { .. } => {

@@ -4,12 +4,22 @@
 //! apply. The checks are conservative: a claim can be a list, so no conditions prove that two grants have different
 //! callers. They compare only grants that can have a principal in common.
 
+mod errors;
+
 use std::collections::{BTreeMap, HashMap};
 
+use annals_edn::Error;
 use annals_wire::v1::access_change::Change;
-use annals_wire::v1::{AccessRole, Grant};
+use annals_wire::v1::{AccessRole, Grant, NameHistory};
 
 use super::issuer::any_subject;
+
+/// The first cluster version whose rules record restricted certificates, deletions and copies.
+pub const RESTRICTIONS_VERSION: u32 = 6;
+/// In a [`NameHistory`], it stands for databases whose names are unknown.
+pub const ANY_DATABASE: &str = "*";
+/// The maximum number of grants that a hint names.
+pub const MAX_HINTED_GRANTS: usize = 10;
 
 /// One grant gives access that the policy or the conditions of another withhold. For a replacement, both have the same
 /// name.
@@ -19,23 +29,25 @@ pub struct Lift<'a> {
     pub wider: &'a Grant,
     /// The grant that withholds it.
     pub restricted: &'a Grant,
+    /// The copy of a database of `restricted` in which `wider` gives it, unless they share a database.
+    pub copy: Option<&'a str>,
 }
 
 /// The grants of a cluster before and after some changes.
 pub struct Transition<'a> {
     before: BTreeMap<&'a str, &'a Grant>,
     after: BTreeMap<&'a str, &'a Grant>,
+    /// The sources of each copy that exists.
+    copies: BTreeMap<&'a str, Vec<&'a str>>,
 }
 
-/// The database that a copy is made of.
+/// The data of a new copy.
 #[derive(Clone, Copy, Debug)]
-pub enum Origin<'a> {
-    /// It was created empty.
-    Original(&'a str),
-    /// It is a copy itself, so it may hold the data of any database.
-    Copy(&'a str),
-    /// It can be any database.
-    Unknown,
+pub struct Origin<'a> {
+    /// The database that is copied, if it still exists.
+    pub existing: Option<&'a str>,
+    /// That database and those that it was copied from. They may include [`ANY_DATABASE`].
+    pub sources: &'a [String],
 }
 
 /// Grants by the principals that they can apply to.
@@ -55,6 +67,7 @@ impl<'a> Transition<'a> {
     ) -> Self {
         let before: BTreeMap<_, _> = grants.into_iter().map(|grant| (grant.name.as_str(), grant)).collect();
         let (mut after, mut has_revoked) = (before.clone(), false);
+        let mut histories = Vec::new();
         for change in changes {
             match change {
                 // It fails if the name is in use, unless the revocation of a key has freed the name.
@@ -64,10 +77,43 @@ impl<'a> Transition<'a> {
                 }
                 Change::RevokeKey(_) => has_revoked = true,
                 Change::RemoveGrant(name) => _ = after.remove(name.as_str()),
+                Change::MergeNameHistory(history) => histories.push(history),
                 _ => {}
             }
         }
-        Self { before, after }
+        Self { before, after, copies: BTreeMap::new() }.with_copies(histories)
+    }
+
+    /// Lets the policies of a database also protect its copies among `histories`.
+    #[must_use]
+    pub fn with_copies(mut self, histories: impl IntoIterator<Item = &'a NameHistory>) -> Self {
+        for history in histories {
+            if history.deleted_ms == 0 && !history.sources.is_empty() {
+                self.copies
+                    .entry(&history.name)
+                    .or_default()
+                    .extend(history.sources.iter().map(String::as_str));
+            }
+        }
+        self
+    }
+
+    /// Checks that the changes lift only the policies of the grants in `lift`, in a cluster of `cluster_version`.
+    ///
+    /// # Errors
+    /// `ACCESS_WIDENED` if they lift another one, or release a certificate and that cannot be recorded.
+    pub fn check(&self, lift: &[String], cluster_version: u32) -> Result<(), Error> {
+        let mut lifts = self.lifts();
+        lifts.retain(|found| !lift.contains(&found.restricted.name));
+        if let Some(first) = lifts.first() {
+            return Err(errors::lifted(first, &lifts));
+        }
+        if cluster_version < RESTRICTIONS_VERSION
+            && let Some(released) = self.released_certificates().first()
+        {
+            return Err(errors::cannot_restrict(&released.principal));
+        }
+        Ok(())
     }
 
     /// The policies and conditions that the changes lift, and the new policies that an existing grant overrides. Each
@@ -79,18 +125,35 @@ impl<'a> Transition<'a> {
         let mut lifts = BTreeMap::new();
         for (restricted, candidates) in [(self.before.values().copied().collect(), &new), (added, &all)] {
             for restricted in restricted.into_iter().filter(|grant| grant.policy.is_some()) {
-                if let Some(wider) = candidates.sharing(restricted).find(|it| overrides(it, restricted)) {
-                    lifts.insert(&restricted.name, Lift { wider, restricted });
+                if let Some(lift) = candidates.sharing(restricted).find_map(|it| self.lift(it, restricted)) {
+                    lifts.insert(&restricted.name, lift);
                 }
             }
         }
         for restricted in removed {
             let Some(wider) = self.after.get(restricted.name.as_str()) else { continue };
             if drops_condition(wider, restricted) {
-                lifts.entry(&restricted.name).or_insert(Lift { wider, restricted });
+                lifts.entry(&restricted.name).or_insert(Lift { wider, restricted, copy: None });
             }
         }
         lifts.into_values().collect()
+    }
+
+    /// How `wider` overrides `restricted`, in one of its databases or in a copy of one.
+    fn lift(&self, wider: &'a Grant, restricted: &'a Grant) -> Option<Lift<'a>> {
+        if !is_less_restricted(wider, restricted) {
+            return None;
+        }
+        if patterns(wider).any(|a| patterns(restricted).any(|b| includes(a, b) || includes(b, a))) {
+            return Some(Lift { wider, restricted, copy: None });
+        }
+        let is_protected = |source: &&str| *source == ANY_DATABASE || covers(restricted, source);
+        let mut copies = patterns(wider).flat_map(|pattern| {
+            let following = self.copies.range(pattern.trim_end_matches('*')..);
+            following.take_while(move |(name, _)| includes(pattern, name))
+        });
+        let (copy, _) = copies.find(|(_, sources)| sources.iter().any(is_protected))?;
+        Some(Lift { wider, restricted, copy: Some(*copy) })
     }
 
     /// The grants with a policy for a certificate that the changes remove, or replace with one that leaves some of their
@@ -135,24 +198,24 @@ impl<'a> ByPrincipal<'a> {
 
 /// A policy that may protect the data of `origin`, but would not protect its copy `target`.
 #[must_use]
-pub fn lifted_by_copy<'a>(grants: &[&'a Grant], origin: Origin<'_>, target: &str) -> Option<Lift<'a>> {
+pub fn lifted_by_copy<'a>(grants: &[&'a Grant], origin: Origin<'_>, target: &'a str) -> Option<Lift<'a>> {
     let all = ByPrincipal::new(grants.iter().copied());
     for wider in grants.iter().copied().filter(|grant| covers(grant, target)) {
         let is_hidden = |database: &str| {
             !all.sharing(wider).any(|other| covers(other, database) && reads_as_much(other, wider))
         };
-        if let Origin::Original(source) | Origin::Copy(source) = origin
-            && !is_hidden(source)
-        {
+        if origin.existing.is_some_and(|source| !is_hidden(source)) {
             continue;
         }
-        let is_lifted = |restricted: &&Grant| match origin {
-            _ if restricted.policy.is_none() => false,
-            Origin::Original(source) => covers(restricted, source),
-            Origin::Copy(_) | Origin::Unknown => patterns(restricted).any(is_hidden),
+        let hides = |restricted: &Grant, source: &str| match source {
+            ANY_DATABASE => patterns(restricted).any(is_hidden),
+            _ => covers(restricted, source) && is_hidden(source),
+        };
+        let is_lifted = |restricted: &&Grant| {
+            restricted.policy.is_some() && origin.sources.iter().any(|source| hides(restricted, source))
         };
         if let Some(restricted) = all.sharing(wider).find(is_lifted) {
-            return Some(Lift { wider, restricted });
+            return Some(Lift { wider, restricted, copy: Some(target) });
         }
     }
     None
@@ -202,18 +265,17 @@ fn difference<'a>(these: &BTreeMap<&str, &'a Grant>, those: &BTreeMap<&str, &'a 
     these.values().copied().filter(differs).collect()
 }
 
-/// Whether `wider` has no policy, or no write policy, in a database where `restricted` has one.
-fn overrides(wider: &Grant, restricted: &Grant) -> bool {
+/// Whether `wider` has no policy, or no write policy, and `restricted` has one.
+fn is_less_restricted(wider: &Grant, restricted: &Grant) -> bool {
     let is_writer = |grant: &Grant| grant.role() == AccessRole::Writer;
-    let is_open = match (&wider.policy, &restricted.policy) {
+    match (&wider.policy, &restricted.policy) {
         (_, None) => false,
         (None, Some(_)) => true,
         (Some(own), Some(other)) => {
             let limits_writes = !other.write.is_empty() && other.write != other.read;
             is_writer(wider) && is_writer(restricted) && own.write.is_empty() && limits_writes
         }
-    };
-    is_open && patterns(wider).any(|a| patterns(restricted).any(|b| includes(a, b) || includes(b, a)))
+    }
 }
 
 /// A replacement is a whole grant, so a condition that it omits is gone.

@@ -2,8 +2,8 @@
 //! start, and `annals cert` exposes the same functions.
 //!
 //! Keys are ECDSA P-256, and their files are created with mode 0600. Renewing the CA certificate keeps its key, so the
-//! certificates that it has signed remain valid. Every issued certificate has a new key, and a serial number that is a
-//! hash of that key, so it can be revoked individually.
+//! certificates that it has signed remain valid. Every issued certificate has a new key, and a [`serial`] number
+//! of its own, so it can be revoked individually.
 
 use std::fs;
 use std::io::Write;
@@ -14,12 +14,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Error};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    KeyUsagePurpose, SanType, SerialNumber,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::auth::identity::{Identity, Subject};
+use crate::auth::serial;
 #[doc(hidden)]
 pub use crate::process::host::machine_name;
 use crate::telemetry::pem::Pem;
@@ -228,6 +229,9 @@ impl Authority {
 
 fn leaf(identity: &Identity, hosts: &[String], life: Duration) -> Result<CertificateParams, Error> {
     let mut params = params(&identity.to_string(), life);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now_ms = u64::try_from(now.as_millis()).unwrap_or_default();
+    params.serial_number = Some(SerialNumber::from_slice(&serial::generate(now_ms)));
     params.is_ca = IsCa::ExplicitNoCa;
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -69,6 +69,28 @@ pub struct FormerDatabase {
     #[prost(bytes = "bytes", tag = "2")]
     pub incarnation: ::prost::bytes::Bytes,
 }
+/// What a cluster remembers about the databases that have had one name, from cluster version 6 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NameHistory {
+    /// The name. `*` stands for the deleted databases whose own histories have been discarded.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The databases that the latest one was copied from, directly or through other copies. `*` stands for unknown ones.
+    #[prost(string, repeated, tag = "2")]
+    pub sources: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The incarnations of the latest one (16 bytes each). It has several if it was restored under its own name.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub incarnations: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// When the latest one was deleted, in milliseconds since 1970, or 0 if it was not.
+    #[prost(int64, tag = "4")]
+    pub deleted_ms: i64,
+    /// When the one before it was deleted, or 0. The name gives no rights in a certificate that was issued earlier.
+    #[prost(int64, tag = "5")]
+    pub reused_ms: i64,
+    /// The principal `cert:NAME` that created the latest one, if `reused_ms` must not apply to it.
+    #[prost(string, tag = "6")]
+    pub creator: ::prost::alloc::string::String,
+}
 /// A row-level policy. Its predicates are calls of stored functions, as EDN text, such as `(doc/read? ?e ?claim/sub)`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Policy {
@@ -129,6 +151,9 @@ pub struct AccessRules {
     /// The backup that was last restored here in full, if any. An export does not have it.
     #[prost(message, optional, tag = "9")]
     pub restored_from: ::core::option::Option<RestoredBackup>,
+    /// The names of copies and of deleted databases, and those that were reused. Sorted by name.
+    #[prost(message, repeated, tag = "10")]
+    pub name_histories: ::prost::alloc::vec::Vec<NameHistory>,
 }
 /// A backup of all databases that a cluster was restored from. The cluster may continue it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -146,7 +171,7 @@ pub struct RestoredBackup {
 /// One change of the access rules.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessChange {
-    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub change: ::core::option::Option<access_change::Change>,
 }
 /// Nested message and enum types in `AccessChange`.
@@ -179,6 +204,9 @@ pub mod access_change {
         /// Sets `AccessRules.restored_from`. Needs cluster version 6.
         #[prost(message, tag = "9")]
         RecordRestore(super::RestoredBackup),
+        /// Merges a history into that of the same name, which never gives more access. Needs cluster version 6.
+        #[prost(message, tag = "10")]
+        MergeNameHistory(super::NameHistory),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -19,6 +19,8 @@ async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
          tls = {{ ca = {:?}, cert = 'pki/peer-1.pem', key = 'pki/peer-1.key' }}",
         profile.transactors, profile.ca
     );
+    std::fs::write(&file, text.replace("databases = ['lists']", "")).expect("a writable folder");
+    assert!(Config::load(&file).expect_err("no databases").message().ends_with("must name its databases"));
     std::fs::write(&file, text.replace("'lists'", "'no_name'")).expect("a writable folder");
     assert_eq!(
         Config::load(&file).expect_err("an invalid name").message(),

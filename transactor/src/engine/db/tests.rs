@@ -16,7 +16,7 @@ use crate::indexing::collector::{scrub, unregister_dropped};
 use crate::indexing::segment_quorum;
 use crate::intake::{Answer, Intake, Phase};
 use crate::machine::{
-    BuildStart, Command, CommandResult, LogPosition, OpenEpoch, PublishRoot, RestoreDb, Section,
+    BuildStart, Command, CommandResult, LogPosition, OpenEpoch, Provenance, PublishRoot, RestoreDb, Section,
 };
 use crate::raft::{Channels, Member, RaftConfig, RaftHandle, Replicated as _};
 use crate::replica::Replica;
@@ -256,6 +256,7 @@ fn a_database_whose_first_root_is_gone_is_read_from_the_next_one() {
         root: gone,
         next_counter: txs[0].next_counter,
         last_instant: txs[0].instant,
+        provenance: Provenance::default(),
     }));
     apply(committed(2));
     let base = Some(gone.hash);

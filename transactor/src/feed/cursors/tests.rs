@@ -12,7 +12,7 @@ use fastrand::Rng;
 use super::*;
 use crate::engine::testing::Sums;
 use crate::engine::{IndexJob, Request};
-use crate::machine::{BuildStart, Command, CommandResult, CreateDb, LogPosition, OpenEpoch};
+use crate::machine::{BuildStart, Command, CommandResult, CreateDb, LogPosition, OpenEpoch, Provenance};
 use crate::machine::{Finalize, PublishRoot, Section, TENANTS_VERSION};
 use crate::raft::Replicated;
 use crate::replica::Replica;
@@ -94,7 +94,12 @@ impl Group {
         self.created += 1;
         let (incarnation, name) = (Incarnation(self.created), format!("db{}", self.created % 7));
         // Refused while another has the name, which is as well.
-        self.enter(&Command::CreateDb(CreateDb { incarnation, name, options: Options::default() }));
+        self.enter(&Command::CreateDb(CreateDb {
+            incarnation,
+            name,
+            options: Options::default(),
+            provenance: Provenance::default(),
+        }));
     }
 
     fn commit(&mut self, slot: &DatabaseSlot<Sums>) {
@@ -141,7 +146,10 @@ impl Group {
         let member = 1 + rng.usize(..2);
         match (rng.usize(..20), slots.len()) {
             (0, _) | (_, 0) => self.create(),
-            (1, _) => drop(self.enter(&Command::DropDb(slots[rng.usize(..slots.len())].incarnation))),
+            (1, _) => drop(self.enter(&Command::DropDb {
+                incarnation: slots[rng.usize(..slots.len())].incarnation,
+                wall_ms: None,
+            })),
             (2..5, many) => self.publish(&slots[rng.usize(..many)]),
             (5, _) => self.disturb(member, true),
             (6, _) => self.disturb(member, false),
@@ -388,7 +396,7 @@ fn a_snapshot_keeps_the_root_of_a_database_that_is_dropped_behind_it() {
     assert!(group.members[0].replica.checkpoint().is_some(), "everything is covered");
     group.commit(&slots[1]);
     group.commit(&slots[0]);
-    group.enter(&Command::DropDb(slots[0].incarnation));
+    group.enter(&Command::DropDb { incarnation: slots[0].incarnation, wall_ms: None });
     let snapshot = group.members[0].replica.checkpoint().unwrap();
     let mut member = Member::new(&group.engine);
     member.install(&snapshot);
@@ -406,7 +414,7 @@ fn overlapping_deleted_databases_do_not_pin_the_log() {
         group.create();
         group.commit(&slot(&group, id));
         group.commit(&slot(&group, id - 1));
-        group.enter(&Command::DropDb(Incarnation(id - 1)));
+        group.enter(&Command::DropDb { incarnation: Incarnation(id - 1), wall_ms: None });
         let snapshot = group.members[0].replica.checkpoint().unwrap();
         assert!(snapshot.0.index >= before, "{snapshot:?}");
         let mut member = Member::new(&group.engine);
@@ -423,7 +431,7 @@ fn no_snapshot_passes_a_deletion_that_still_needs_its_sweep() {
     let mut group = Group::new();
     group.create();
     group.truth().all()[0].strand(true);
-    group.enter(&Command::DropDb(Incarnation(1)));
+    group.enter(&Command::DropDb { incarnation: Incarnation(1), wall_ms: None });
     let replica = &mut group.members[0].replica;
     assert_eq!((replica.unswept_deletions(), replica.checkpoint()), (1, None));
     replica.note_sweep(1);
@@ -438,7 +446,7 @@ fn a_deletion_is_unsent_until_its_catalog_message() {
     let mut cursors = Cursors::new(Arc::clone(group.truth()), Default::default(), &start);
     cursors.snapshot();
     assert!(!cursors.has_unsent_deletion());
-    group.enter(&Command::DropDb(Incarnation(1)));
+    group.enter(&Command::DropDb { incarnation: Incarnation(1), wall_ms: None });
     cursors.stir(Changed::Any);
     assert!(cursors.has_unsent_deletion());
     while cursors.next().is_some() {}

@@ -5,14 +5,11 @@
 
 use annals_edn::{Code, Error, Subcode};
 use annals_transport::auth::guard_policy;
-use annals_transport::auth::widening::{Lift, Transition, are_equivalent, without_wildcard};
+use annals_transport::auth::widening::{Transition, are_equivalent, without_wildcard};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
 use crate::machine::{RESTRICTIONS_VERSION, Rules};
-
-/// The maximum number of grants that a hint names.
-pub(in crate::group) const MAX_HINTED_GRANTS: usize = 10;
 
 /// Whether `change` needs a review. Revocations do not, so they never wait for one.
 pub(super) fn is_needed(change: &v1::AccessChange) -> bool {
@@ -24,6 +21,7 @@ pub(super) fn is_needed(change: &v1::AccessChange) -> bool {
                 | Change::RemoveGrant(_)
                 | Change::RestrictCertificate(_)
                 | Change::RecordRestore(_)
+                | Change::MergeNameHistory(_)
         )
     )
 }
@@ -32,7 +30,7 @@ pub(super) fn is_needed(change: &v1::AccessChange) -> bool {
 /// `exists` reports whether a database exists.
 ///
 /// # Errors
-/// `ACCESS_WIDENED` if they lift a policy that is not in `lift`, or need a record that the cluster version lacks.
+/// `ACCESS_WIDENED` if they lift a policy that is not in `lift`; `CLUSTER_VERSION`.
 pub(super) fn review(
     rules: &Rules,
     changes: &[v1::AccessChange],
@@ -40,40 +38,35 @@ pub(super) fn review(
     exists: impl Fn(&str) -> bool,
 ) -> Result<Vec<v1::AccessChange>, Error> {
     let changes = changes.iter().filter_map(|change| change.change.clone());
-    let mut stored: Vec<Change> = changes.map(|change| as_stored(rules, change)).collect();
+    let mut stored: Vec<Change> = changes.map(|change| as_stored(rules, change, &exists)).collect();
     stored.iter().try_for_each(|change| check_deletions(change, &exists))?;
     check_version(rules, &stored)?;
 
-    let transition = Transition::new(rules.grants(), &stored);
-    let mut lifts = transition.lifts();
-    lifts.retain(|found| !lift.contains(&found.restricted.name));
-    if let Some(first) = lifts.first() {
-        return Err(lifted(first, &lifts));
-    }
+    let transition = Transition::new(rules.grants(), &stored).with_copies(rules.histories());
+    transition.check(lift, rules.cluster_version())?;
     let released = transition.released_certificates().into_iter();
     let restrictions: Vec<_> =
         released.map(|grant| Change::RestrictCertificate(grant.principal.clone())).collect();
     stored.extend(restrictions);
-    if rules.cluster_version() < RESTRICTIONS_VERSION
-        && let Some(Change::RestrictCertificate(principal)) =
-            stored.iter().find(|change| matches!(change, Change::RestrictCertificate(_)))
-    {
-        return Err(cannot_restrict(principal));
-    }
     Ok(stored.into_iter().map(|change| v1::AccessChange { change: Some(change) }).collect())
 }
 
-/// A member of an earlier release would ignore the record of a restore.
+/// A member of an earlier release would ignore the records of version 6.
 fn check_version(rules: &Rules, changes: &[Change]) -> Result<(), Error> {
-    let records_restore = changes.iter().any(|change| matches!(change, Change::RecordRestore(_)));
-    if !records_restore || rules.cluster_version() >= RESTRICTIONS_VERSION {
+    let is_record = |change: &Change| {
+        matches!(
+            change,
+            Change::RestrictCertificate(_) | Change::RecordRestore(_) | Change::MergeNameHistory(_)
+        )
+    };
+    if rules.cluster_version() >= RESTRICTIONS_VERSION || !changes.iter().any(is_record) {
         return Ok(());
     }
-    let message = format!("the record of a restore needs cluster version {RESTRICTIONS_VERSION}");
+    let message = format!("this change of the access rules needs cluster version {RESTRICTIONS_VERSION}");
     Err(Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize'"))
 }
 
-fn as_stored(rules: &Rules, change: Change) -> Change {
+fn as_stored(rules: &Rules, change: Change, exists: impl Fn(&str) -> bool) -> Change {
     let convert = |grant| {
         let mut grant = without_wildcard(grant);
         guard_policy(&mut grant);
@@ -106,8 +99,19 @@ fn as_stored(rules: &Rules, change: Change) -> Change {
             }
             Change::ReplaceGrant(grant)
         }
+        Change::MergeNameHistory(history) if history.deleted_ms != 0 && exists(&history.name) => {
+            Change::MergeNameHistory(of_successor(rules, history))
+        }
         other => other,
     }
+}
+
+/// What the history of a `deleted` database implies for the one that now has its name.
+fn of_successor(rules: &Rules, deleted: v1::NameHistory) -> v1::NameHistory {
+    let own = rules.history(&deleted.name).map_or(&[][..], |history| &history.incarnations);
+    let is_restored = deleted.incarnations.iter().any(|incarnation| own.contains(incarnation));
+    let reused_ms = if is_restored { 0 } else { deleted.deleted_ms };
+    v1::NameHistory { name: deleted.name, reused_ms, ..v1::NameHistory::default() }
 }
 
 fn is_deleted(grant: &v1::Grant, database: &str) -> bool {
@@ -127,38 +131,4 @@ fn check_deletions(change: &Change, exists: impl Fn(&str) -> bool) -> Result<(),
     Err(Error::of_subcode(Subcode::AccessWidened, message)
         .hint("omit the grant, or remove the name from its deleted_databases to confirm it")
         .with("grant", &grant.name))
-}
-
-fn lifted(Lift { wider, restricted }: &Lift<'_>, all: &[Lift<'_>]) -> Error {
-    let what = match (&restricted.policy, &wider.policy) {
-        (Some(_), None) => "the policy",
-        (Some(old), Some(new)) if !old.write.is_empty() && new.write.is_empty() => "the write policy",
-        _ => "a condition",
-    };
-    let mut message = match wider.name == restricted.name {
-        true => format!("the change would remove {what} of the grant {}", restricted.name),
-        false => format!(
-            "the grant {} for {} would override {what} of the grant {}",
-            wider.name, wider.principal, restricted.name
-        ),
-    };
-    if all.len() > 1 {
-        message += &format!(", and the restrictions of {} more", all.len() - 1);
-    }
-    let flags: Vec<String> =
-        all.iter().take(MAX_HINTED_GRANTS).map(|lift| format!("--lift {}", lift.restricted.name)).collect();
-    let hint = format!(
-        "give the wider grant the same restrictions or other databases; if the wider access is intended, specify {}",
-        flags.join(" ")
-    );
-    Error::of_subcode(Subcode::AccessWidened, message).hint(hint).with("grant", &restricted.name)
-}
-
-fn cannot_restrict(principal: &str) -> Error {
-    let message = format!(
-        "the role in the certificate of {principal} would apply without its policy, because only cluster version \
-         {RESTRICTIONS_VERSION} can record that it has had one"
-    );
-    Error::of_subcode(Subcode::AccessWidened, message)
-        .hint("run 'annals cluster finalize' first; to end its access now, run 'annals access cert revoke'")
 }

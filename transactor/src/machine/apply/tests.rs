@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::super::command::{OpenEpoch, Tx};
 use super::*;
+use crate::machine::Provenance;
 
 const DB: Incarnation = Incarnation(7);
 
@@ -46,6 +47,7 @@ impl Rig {
             incarnation,
             name: name.into(),
             options: Options::default(),
+            provenance: Provenance::default(),
         }))
     }
 
@@ -144,7 +146,7 @@ fn two_sections_of_one_database_follow_one_another() {
 fn a_dropped_database_takes_no_more_transactions_and_frees_its_name() {
     let mut rig = Rig::new();
     let section = rig.section(DB, &["a"]);
-    assert_eq!(rig.apply(Command::DropDb(DB)), CommandResult::Dropped(DB));
+    assert_eq!(rig.apply(Command::DropDb { incarnation: DB, wall_ms: None }), CommandResult::Dropped(DB));
     let epoch = rig.machine.state().epoch;
     let result = rig.apply(Command::Batch { epoch, sections: vec![section] });
     assert_eq!(result, CommandResult::Batch(vec![SectionResult::NotFound]));
@@ -247,7 +249,7 @@ fn a_checkpoint_omits_a_deleted_database_only_after_finalization() {
     rig.commit(&["a"]);
     for (written, deleted) in [(first, first), (last, DB)] {
         rig.apply(Command::Batch { epoch: 1, sections: vec![rig.section(written, &["b"])] });
-        rig.apply(Command::DropDb(deleted));
+        rig.apply(Command::DropDb { incarnation: deleted, wall_ms: None });
     }
     let checkpoint = |rig: &mut Rig| {
         let (position, bytes) = rig.machine.checkpoint(&BTreeMap::new()).unwrap();
@@ -272,6 +274,7 @@ fn a_checkpoint_waits_for_a_root_of_a_restored_database() {
             root,
             next_counter: 0,
             last_instant: 0,
+            provenance: Provenance::default(),
         }));
     }
     assert_eq!(rig.machine.checkpoint(&BTreeMap::new()).unwrap().0.index, 3);
@@ -287,6 +290,7 @@ fn a_load_applies_only_to_an_unchanged_base() {
         root: RootRef { number, hash: [9; 32], covers_t, lineage: Lineage([7; 16]) },
         next_counter: 2000,
         last_instant: 6,
+        provenance: Provenance::default(),
     };
     let (mut rig, moved) = (Rig::new(), CommandResult::Refused(Refusal::BaseMoved));
     rig.commit(&["a"]);

@@ -6,7 +6,9 @@ use annals_db::{Incarnation, Options};
 use annals_wire::v1::HistoryComparison::{Diverged, Equal};
 use bytes::Bytes;
 
-use crate::machine::{Command, CreateDb, Finalize, LogPosition, Machine, OpenEpoch, RECOVERY_VERSION};
+use crate::machine::{
+    Command, CreateDb, Finalize, LogPosition, Machine, OpenEpoch, Provenance, RECOVERY_VERSION,
+};
 
 /// The term and the command of each entry, from index 1.
 type Log = Vec<(u64, Option<Command>)>;
@@ -16,6 +18,7 @@ fn create(n: u128) -> Command {
         incarnation: Incarnation(n),
         name: format!("db-{n}"),
         options: Options::default(),
+        provenance: Provenance::default(),
     })
 }
 
@@ -29,7 +32,10 @@ fn extend(log: &mut Log, random: &mut fastrand::Rng) {
         let term = log.last().unwrap().0;
         match random.u8(..4) {
             0 => elect(log, term + 1, random.u128(..)),
-            1 => log.push((term, Some(Command::DropDb(Incarnation(random.u128(..8)))))),
+            1 => log.push((
+                term,
+                Some(Command::DropDb { incarnation: Incarnation(random.u128(..8)), wall_ms: None }),
+            )),
             _ => log.push((term, Some(create(random.u128(..8))))),
         }
     }

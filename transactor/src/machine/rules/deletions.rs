@@ -13,13 +13,13 @@ use bytes::Bytes;
 use super::{RESTRICTIONS_VERSION, Rule, Rules};
 
 impl Rules {
-    /// Records the deletion of the database `name` at `index`. Returns whether a grant names it.
+    /// Records the deletion of the database `name` at `index`.
     pub(in crate::machine) fn record_deletion(
         self: &mut Arc<Self>,
         index: u64,
         name: &str,
         incarnation: Incarnation,
-    ) -> bool {
+    ) {
         let former =
             v1::FormerDatabase { name: name.to_owned(), incarnation: incarnation_to_wire(incarnation) };
         self.rewrite_grants(index, |grant| {
@@ -28,7 +28,7 @@ impl Rules {
                 grant.deleted_databases.push(former.clone());
                 grant
             })
-        })
+        });
     }
 
     /// Records that a database called `name` exists again. Returns whether a grant had recorded its deletion.

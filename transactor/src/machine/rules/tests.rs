@@ -3,7 +3,7 @@
 use annals_db::{Incarnation, Options};
 
 use super::*;
-use crate::machine::{Command, CommandResult, CreateDb, LogPosition, Machine};
+use crate::machine::{Command, CommandResult, CreateDb, LogPosition, Machine, Provenance};
 
 #[derive(Default)]
 struct Rig {
@@ -170,11 +170,36 @@ fn the_store_owner_survives_rotations_of_the_secret_and_snapshots() {
 }
 
 #[test]
+fn a_discarded_deletion_still_makes_its_name_a_reused_one() {
+    let mut rig = Rig::finalized();
+    rig.apply(&Command::Finalize(Finalize { version: RESTRICTIONS_VERSION, token_secret: [7; 32] }));
+    let deleted = |n: usize| {
+        let (name, deleted_ms) = (format!("db-{n}"), i64::try_from(n).unwrap());
+        v1::NameHistory { name, deleted_ms, ..Default::default() }
+    };
+    let mut rules = rig.rules();
+    for n in 1..=histories::MAX_DELETIONS {
+        Arc::make_mut(&mut rules).merge_history(&deleted(n), &mut Undo::new());
+    }
+    assert!(!rules.begin_history(10, "last", Incarnation(1), &Provenance::default()));
+    assert!(rules.end_history(11, "last", Incarnation(1), 1 << 40));
+    assert_eq!(rules.history("db-1"), None);
+    assert!(rules.begin_history(12, "db-1", Incarnation(2), &Provenance::default()));
+    assert_eq!(rules.history("db-1").unwrap().reused_ms, 1);
+    assert!(rules.is_empty());
+}
+
+#[test]
 fn grants_record_their_deleted_databases_from_version_6_on() {
     let mut rig = Rig::finalized();
     let create = |name: &str, id| {
         let (incarnation, options) = (Incarnation(id), Options::default());
-        Command::CreateDb(CreateDb { incarnation, name: name.to_owned(), options })
+        Command::CreateDb(CreateDb {
+            incarnation,
+            name: name.to_owned(),
+            options,
+            provenance: Provenance::default(),
+        })
     };
     let deleted = |rig: &Rig| {
         let grant = rig.rules().grant("g").unwrap().clone();
@@ -183,14 +208,16 @@ fn grants_record_their_deleted_databases_from_version_6_on() {
     let databases = ["old", "shop", "s*"].map(String::from).to_vec();
     rig.change(&[Change::CreateGrant(v1::Grant { databases, ..grant("g", "key:a") })]).unwrap();
     let before = rig.rules();
-    for command in [create("old", 1), create("shop", 2), Command::DropDb(Incarnation(1))] {
+    for command in
+        [create("old", 1), create("shop", 2), Command::DropDb { incarnation: Incarnation(1), wall_ms: None }]
+    {
         rig.apply(&command);
     }
     assert_eq!(rig.rules(), before, "an entry of an earlier version replays as it was applied");
 
     rig.apply(&Command::Finalize(Finalize { version: RESTRICTIONS_VERSION, token_secret: [7; 32] }));
     assert_eq!(deleted(&rig), [("old".to_owned(), 0)]);
-    rig.apply(&Command::DropDb(Incarnation(2)));
+    rig.apply(&Command::DropDb { incarnation: Incarnation(2), wall_ms: None });
     assert_eq!(deleted(&rig), [("old".to_owned(), 0), ("shop".to_owned(), 16)]);
     assert_eq!(rig.rules().revision(), rig.index);
     assert_eq!(&Machine::read_checkpoint(rig.snapshot()).unwrap().0, rig.machine.state());

@@ -170,6 +170,7 @@ fn take_chain(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::Provenance;
     use crate::machine::{COPY_EPOCH, CreateDb, Section, Tx};
     use crate::raft::codec::payload_to_bytes;
     use crate::raft::types::CommandBytes;
@@ -181,7 +182,12 @@ mod tests {
     }
 
     fn create() -> Command {
-        Command::CreateDb(CreateDb { incarnation: ID, name: "shop".to_owned(), options: Options::default() })
+        Command::CreateDb(CreateDb {
+            incarnation: ID,
+            name: "shop".to_owned(),
+            options: Options::default(),
+            provenance: Provenance::default(),
+        })
     }
 
     /// A batch with the last letter of `history` as its transaction, and the others before it.
@@ -238,7 +244,11 @@ mod tests {
     #[test]
     fn a_deletion_after_the_commit_mark_is_reported() {
         for (committed, reported) in [(0, 1), (1, 0)] {
-            let replayed = replay(None, &log(committed, [(0, create()), (1, Command::DropDb(ID))])).unwrap();
+            let replayed = replay(
+                None,
+                &log(committed, [(0, create()), (1, Command::DropDb { incarnation: ID, wall_ms: None })]),
+            )
+            .unwrap();
             assert_eq!((replayed.databases.len(), replayed.uncommitted_deletions.len()), (0, reported));
         }
     }

@@ -10,7 +10,8 @@ use super::*;
 use crate::engine::testing::{Sum, Sums};
 use crate::engine::{IndexJob, Request};
 use crate::machine::{
-    BuildStart, CreateDb, Finalize, LogPosition, OpenEpoch, PublishRoot, RestoreDb, RootRef, TENANTS_VERSION,
+    BuildStart, CreateDb, Finalize, LogPosition, OpenEpoch, Provenance, PublishRoot, RestoreDb, RootRef,
+    TENANTS_VERSION,
 };
 use crate::raft::Replicated;
 use crate::replica::committed::Committed;
@@ -36,6 +37,7 @@ impl Member {
             incarnation: DB,
             name: "sums".into(),
             options: Options::default(),
+            provenance: Provenance::default(),
         }));
         member.add_one();
         let root = member.publish(None);
@@ -177,11 +179,19 @@ fn copies_do_not_replace_the_log_from_which_a_lost_root_can_be_rebuilt() {
 #[test]
 fn the_collector_learns_of_a_restored_root_whose_database_is_deleted_before_it_looks() {
     let (mut member, root) = Member::with_damage(0);
-    member.apply(&Command::DropDb(DB));
+    member.apply(&Command::DropDb { incarnation: DB, wall_ms: None });
     member.replica.take_published();
     let (name, options) = ("restored".into(), Options::default());
-    let restore = RestoreDb { incarnation: DB, name, options, root, next_counter: 0, last_instant: 0 };
+    let restore = RestoreDb {
+        incarnation: DB,
+        name,
+        options,
+        root,
+        next_counter: 0,
+        last_instant: 0,
+        provenance: Provenance::default(),
+    };
     member.apply(&Command::RestoreDb(restore));
-    member.apply(&Command::DropDb(DB));
+    member.apply(&Command::DropDb { incarnation: DB, wall_ms: None });
     assert_eq!(member.replica.take_published(), [root.hash]);
 }

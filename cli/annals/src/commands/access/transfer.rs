@@ -1,16 +1,16 @@
 //! `annals access export` and `import`: the access rules as a JSON file.
 //!
 //! Unknown fields are rejected, because a misspelled `policy` or `when` would widen a grant. The whole file is
-//! validated before anything is sent. The fields of cluster version 6 are omitted while they are empty, so that the
-//! previous release can read the file until the upgrade is finalized.
+//! validated before anything is sent. Until cluster version 6 is finalized, the file has the format of the previous
+//! release.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::Read;
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_edn::internal::counted;
-use annals_transport::auth::widening::{Transition, with_wildcard};
+use annals_transport::auth::widening::{RESTRICTIONS_VERSION, Transition, with_wildcard};
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
 use rustix::fs::{FileType, Mode};
@@ -18,12 +18,14 @@ use serde::{Deserialize, Serialize};
 
 use super::certificates::own_serial;
 use super::listing::role_name;
-use super::validate;
+use super::{check_lifts, validate};
 use crate::failure::{Failure, prefixed};
 use crate::output::{line, note};
 
-/// The version of the file format.
-const FORMAT: u32 = 1;
+/// The format of a file from a cluster that records deletions.
+const FORMAT: u32 = 2;
+/// The format of a file from a cluster of an earlier version.
+const FORMAT_WITHOUT_DELETIONS: u32 = 1;
 /// A request is complete once its changes have this size.
 pub const BATCH_BYTES: usize = 256 << 10;
 
@@ -39,6 +41,20 @@ struct Rules {
     revoked_certificates: Vec<Revoked>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     restricted_certificates: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    name_histories: Vec<NameHistory>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NameHistory {
+    name: String,
+    sources: Vec<String>,
+    /// In hexadecimal. Only those of a deleted database, because a restore gives the others new ones.
+    incarnations: Vec<String>,
+    deleted_ms: i64,
+    reused_ms: i64,
+    creator: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -141,7 +157,7 @@ pub fn save(rules: v1::AccessRules, file: &Path) -> Result<(), Error> {
     write().map_err(|error| annals_store::trouble(file, &error))
 }
 
-/// Whether a cluster has no rules.
+/// Whether a cluster has no rules, apart from the histories of its names.
 #[cfg(feature = "dev")]
 pub fn is_empty(rules: &v1::AccessRules) -> bool {
     let v1::AccessRules { keys, grants, revoked_certificates, restricted_certificates, .. } = rules;
@@ -153,14 +169,18 @@ pub fn is_empty(rules: &v1::AccessRules) -> bool {
 
 /// The text of an export.
 pub fn to_json(rules: v1::AccessRules) -> String {
-    let v1::AccessRules { keys, grants, revoked_certificates, restricted_certificates, .. } = rules;
+    let format = if rules.cluster_version < RESTRICTIONS_VERSION { FORMAT_WITHOUT_DELETIONS } else { FORMAT };
+    let v1::AccessRules {
+        keys, grants, revoked_certificates, restricted_certificates, name_histories, ..
+    } = rules;
     let revoked = |v1::RevokedCertificate { serial, note, revoked_ms }| Revoked { serial, note, revoked_ms };
     let rules = Rules {
-        format: FORMAT,
+        format,
         keys: keys.into_iter().map(Key::from).collect(),
         grants: grants.into_iter().map(Grant::from).collect(),
         revoked_certificates: revoked_certificates.into_iter().map(revoked).collect(),
         restricted_certificates,
+        name_histories: name_histories.into_iter().filter_map(NameHistory::of).collect(),
     };
     serde_json::to_string_pretty(&rules).expect("the rules are plain data")
 }
@@ -178,15 +198,20 @@ pub async fn import_text(client: &Client, name: &str, bytes: Vec<u8>) -> Result<
     add(client, name, parse(bytes).map_err(|error| prefixed(name, &error))?, Vec::new()).await
 }
 
-async fn add(client: &Client, name: &str, rules: Rules, mut lift: Vec<String>) -> Result<(), Failure> {
+async fn add(client: &Client, name: &str, mut rules: Rules, mut lift: Vec<String>) -> Result<(), Failure> {
     if let Some(own) = own_serial(client).await?
         && rules.revoked_certificates.iter().any(|revoked| revoked.serial == own)
     {
         let message = format!("{name} revokes the certificate {own}, which this command is using");
         return Err(Error::new(Code::InvalidArgument, message).hint("use another admin credential").into());
     }
+    if rules.format == FORMAT_WITHOUT_DELETIONS {
+        rules.mark_missing(&client.list_databases().await?.into_iter().map(|it| it.name).collect());
+    }
     let mut changes = rules.changes().map_err(|error| prefixed(name, &error))?;
-    lift.extend(reconcile(&mut changes, &client.list_access().await?.grants));
+    let current = client.list_access().await?;
+    lift.extend(reconcile(&mut changes, &current.grants));
+    check_lifts(&current, &changes, &lift)?;
     let (total, mut added) = (changes.len(), 0);
     for batch in batches(changes) {
         let response = client.update_access_lifting(batch, &lift).await.inspect_err(|_| {
@@ -234,9 +259,9 @@ fn parse(bytes: Vec<u8>) -> Result<Rules, Error> {
     let decoded =
         annals_files::text::decode(bytes, None).map_err(|error| invalid(error.message().to_owned()))?;
     let rules: Rules = serde_json::from_str(&decoded.text).map_err(|error| invalid(error.to_string()))?;
-    if rules.format != FORMAT {
+    if ![FORMAT_WITHOUT_DELETIONS, FORMAT].contains(&rules.format) {
         return Err(invalid(format!(
-            "the file has format {}, and this release reads {FORMAT}",
+            "the file has format {}, and this release reads at most {FORMAT}",
             rules.format
         )));
     }
@@ -260,6 +285,18 @@ fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
 }
 
 impl Rules {
+    /// Marks each database of a grant as deleted unless it is among the `existing` ones. A restore under its name can
+    /// then have the grant, but no other database.
+    fn mark_missing(&mut self, existing: &HashSet<String>) {
+        for Grant { databases, deleted_databases, .. } in &mut self.grants {
+            for name in databases.iter().filter(|name| !name.ends_with('*') && !existing.contains(*name)) {
+                if deleted_databases.iter().all(|former| former.name != *name) {
+                    deleted_databases.push(FormerDatabase { name: name.clone(), incarnation: String::new() });
+                }
+            }
+        }
+    }
+
     /// Revocations come first and keys last, so that an interrupted import permits no more than a complete one. A grant
     /// precedes those that it overrides, so that the rest of such an import lifts no existing policy.
     fn changes(self) -> Result<Vec<Change>, Error> {
@@ -276,6 +313,9 @@ impl Rules {
         for (index, principal) in self.restricted_certificates.into_iter().enumerate() {
             let change = Change::RestrictCertificate(principal);
             changes.push(checked("restricted_certificates", index, Ok(change))?);
+        }
+        for (index, history) in self.name_histories.into_iter().enumerate() {
+            changes.push(checked("name_histories", index, history.change())?);
         }
         let mut grants: Vec<(usize, Grant)> = self.grants.into_iter().enumerate().collect();
         grants.sort_by_key(|(_, grant)| grant.policy.as_ref().map(|policy| !policy.write.is_empty()));
@@ -330,15 +370,39 @@ impl FormerDatabase {
     fn parse(self) -> Result<v1::FormerDatabase, Error> {
         let incarnation = match self.incarnation.as_str() {
             "" => Vec::new(),
-            digits => u128::from_str_radix(digits, 16)
-                .map_err(|_| {
-                    Error::new(Code::InvalidArgument, "an incarnation must be 32 hexadecimal digits")
-                })?
-                .to_be_bytes()
-                .to_vec(),
+            digits => parse_incarnation(digits)?,
         };
         Ok(v1::FormerDatabase { name: self.name, incarnation: incarnation.into() })
     }
+}
+
+impl NameHistory {
+    /// `None` if it restricts nothing.
+    fn of(history: v1::NameHistory) -> Option<NameHistory> {
+        let v1::NameHistory { name, sources, mut incarnations, deleted_ms, reused_ms, creator } = history;
+        if deleted_ms == 0 {
+            if sources.is_empty() && reused_ms == 0 {
+                return None;
+            }
+            incarnations.clear();
+        }
+        let incarnations = incarnations.iter().map(|incarnation| to_hex(incarnation)).collect();
+        Some(NameHistory { name, sources, incarnations, deleted_ms, reused_ms, creator })
+    }
+
+    fn change(self) -> Result<Change, Error> {
+        let NameHistory { name, sources, incarnations, deleted_ms, reused_ms, creator } = self;
+        let parsed = incarnations.iter().map(|digits| parse_incarnation(digits).map(Into::into));
+        let incarnations = parsed.collect::<Result<_, _>>()?;
+        let history = v1::NameHistory { name, sources, incarnations, deleted_ms, reused_ms, creator };
+        Ok(Change::MergeNameHistory(history))
+    }
+}
+
+fn parse_incarnation(digits: &str) -> Result<Vec<u8>, Error> {
+    let number = u128::from_str_radix(digits, 16)
+        .map_err(|_| Error::new(Code::InvalidArgument, "an incarnation must be 32 hexadecimal digits"))?;
+    Ok(number.to_be_bytes().to_vec())
 }
 
 impl From<v1::Grant> for Grant {

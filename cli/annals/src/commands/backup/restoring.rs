@@ -173,8 +173,7 @@ async fn settle_rules(
         }
         _ => {
             let rules = restore_rules::of_backup(manifest, argument.is_some())?;
-            let export = restore_rules::export_for(rules, manifest, current.cluster_version);
-            ("the backup".to_owned(), export.to_string().into_bytes())
+            ("the backup".to_owned(), rules.export.to_string().into_bytes())
         }
     };
     let wanted = parse(bytes.clone()).map_err(|error| prefixed(&name, &error))?;

@@ -186,6 +186,7 @@ fn peer(layout: &Layout, member: &Member, transactors: &[String], tls: &TlsFiles
     let _ = writeln!(text, "id = \"{}\"", member.name);
     let _ = writeln!(text, "listen = \"{}\"", member.address);
     let _ = writeln!(text, "transactors = [{}]", list.join(", "));
+    text.push_str("databases = [\"*\"]\n");
     let _ = writeln!(text, "store = \"{}\"", layout.store()?);
     tls_section(&mut text, tls)?;
     Ok(text)

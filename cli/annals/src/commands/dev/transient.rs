@@ -162,8 +162,7 @@ fn announce(peer: &annals_peer_server::Config, server: &PeerServer, generated: O
         }
         None => annals = format!("ANNALS_ENDPOINTS={} ANNALS_CA={ca} {annals}", shell::word(&endpoint)),
     }
-    let has_pairs = !peer.auth.pairs.is_empty() || peer.auth.pairs_file.is_some();
-    let credential = if has_pairs { "ANNALS_ACCESS_KEY=KEY:SECRET " } else { "" };
+    let credential = if peer.auth.has_writer_pairs() { "ANNALS_ACCESS_KEY=KEY:SECRET " } else { "" };
     let text = format!(
         "{READY_PREFIX}{address}\n\n  endpoint   {endpoint}\n{web}  CA         {ca}\n  databases  {} (in memory only)\n\n\
          Try this command in another terminal, from this directory:\n\n  \

@@ -10,6 +10,7 @@ use subtle::ConstantTimeEq;
 
 use super::rejected;
 use crate::auth::claims::{self, Claims, parse_claims};
+use crate::auth::identity::Identity;
 use crate::auth::principal::{Credential, Principal};
 use crate::auth::rights::{Grant, Rights};
 use crate::auth::{issuer, keys};
@@ -38,6 +39,8 @@ pub(super) struct Rules {
     revoked: HashSet<String>,
     /// The certificate principals that have had a policy.
     restricted: HashSet<String>,
+    /// The histories of the names that a different database has had before.
+    reused: HashMap<String, v1::NameHistory>,
     /// The keys that only earlier editions had, the latest first. They authenticate nobody.
     revoked_keys: Vec<Arc<v1::AccessKey>>,
 }
@@ -50,6 +53,7 @@ impl Rules {
         let removed =
             self.record.keys.iter().filter(|key| !keys.contains_key(&key.id)).cloned().map(Arc::new);
         let conditional = record.grants.iter().filter(|grant| !grant.when.is_empty());
+        let reused = record.name_histories.iter().filter(|history| history.reused_ms != 0);
         Self {
             edition: self.edition + 1,
             revoked_keys: removed.chain(self.revoked_keys.iter().cloned()).take(MAX_REVOKED_KEYS).collect(),
@@ -60,6 +64,7 @@ impl Rules {
             grants: vec![OnceLock::new(); record.grants.len()],
             revoked: record.revoked_certificates.iter().map(|revoked| revoked.serial.clone()).collect(),
             restricted: record.restricted_certificates.iter().cloned().collect(),
+            reused: reused.map(|history| (history.name.clone(), history.clone())).collect(),
             record,
         }
     }
@@ -124,13 +129,24 @@ impl Rules {
         // The role in a certificate would open every copy of the data that the policy protects.
         let is_restricted =
             granted.iter().any(|grant| grant.has_policy()) || self.restricted.contains(&**principal.id());
-        let mut grants = if is_restricted { Vec::new() } else { principal.certificate_roles().collect() };
+        let reused_names = self.reused_names(&principal);
+        let mut grants = if is_restricted { Vec::new() } else { principal.certificate_roles(&reused_names) };
         grants.extend(granted);
         let mut rights = Rights::new(grants);
         rights.is_restricted = is_restricted;
+        rights.reused_names = reused_names;
         principal.rights = Arc::new(rights);
         principal.edition = self.edition;
         principal
+    }
+
+    /// The names in the certificate of `principal` that may have been meant for an earlier database.
+    fn reused_names(&self, principal: &Principal) -> Vec<String> {
+        let issued_ms = principal.issued_ms().unwrap_or_default();
+        let is_outdated =
+            |history: &v1::NameHistory| issued_ms <= history.reused_ms && history.creator != **principal.id();
+        let names = principal.identities.iter().flat_map(Identity::databases);
+        names.filter(|name| self.reused.get(*name).is_some_and(is_outdated)).cloned().collect()
     }
 
     /// The principal `id` with `claims`, and with the grants whose conditions it does not meet.

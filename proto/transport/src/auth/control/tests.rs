@@ -225,6 +225,47 @@ fn a_permit_lapses_only_if_its_own_rights_change() {
 }
 
 #[test]
+fn stale_rules_serve_a_node_only_on_the_routes_of_nodes_and_of_recovery() {
+    let access = AccessControl::new(Duration::from_secs(30));
+    for (path, expected) in [
+        ("/annals.v1.QueryService/Query", Some(Code::AccessStale)),
+        ("/annals.v1.LiveService/Live", Some(Code::AccessStale)),
+        ("/annals.v1.QueryService/Log", None),
+        ("/annals.v1.SegmentService/Fetch", None),
+        ("/annals.v1.RaftService/Vote", None),
+        (routes::METRICS_PATH, None),
+    ] {
+        let node = certificate(&access, "node/1").unwrap();
+        assert_eq!(
+            code(Permit::new(&access, routes::find(path).unwrap(), node, None, || 2)),
+            expected,
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn a_reused_name_applies_only_in_a_certificate_that_is_known_to_be_later() {
+    let access = AccessControl::default();
+    let history = v1::NameHistory { name: "shop".to_owned(), reused_ms: 1_000, ..Default::default() };
+    access.install(&v1::AccessRules { revision: 1, name_histories: vec![history], ..Default::default() });
+    let issued_at = |ms| {
+        crate::auth::serial::generate(ms)
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<Vec<_>>()
+            .concat()
+    };
+    let uris = ["annals://dev/client/a?roles=reader&databases=shop".to_owned()];
+    for (serial, applies) in [(issued_at(999), false), (issued_at(1_001), true), ("7f".repeat(20), false)] {
+        let holder =
+            access.current(Arc::new(Principal::of_certificate("dev", &uris, &[], Some(serial)))).unwrap();
+        assert_eq!(holder.has_for(Role::Reader, "shop"), applies);
+        assert!(!holder.has_for(Role::Reader, "other"));
+    }
+}
+
+#[test]
 fn finalizing_ends_the_calls_of_older_nodes() {
     let access = AccessControl::default();
     let open = |path, user_agent: &[u8]| {

@@ -93,19 +93,52 @@ fn a_copy_lifts_a_policy_if_its_name_has_a_wider_grant() {
     let mut grants = grants();
     grants.push(grant("other", "cert:bob", &["archive"], "(doc/other? ?e)"));
     let grants: Vec<&Grant> = grants.iter().collect();
-    for (source, target, expected) in [
-        (Origin::Original("docs"), "test-1", Some("stock")),
-        (Origin::Original("docs"), "archive", Some("other")),
-        (Origin::Original("docs"), "docs-2", None),
-        (Origin::Original("docs"), "docs", None),
-        (Origin::Original("stock"), "test-1", None),
-        (Origin::Original("tmp"), "test-1", None),
-        (Origin::Copy("tmp"), "test-1", Some("stock")),
-        (Origin::Copy("stock"), "test-1", None),
-        (Origin::Unknown, "test-1", Some("stock")),
-        (Origin::Unknown, "elsewhere", None),
+    for (existing, sources, target, expected) in [
+        (Some("docs"), "docs", "test-1", Some("stock")),
+        (Some("docs"), "docs", "archive", Some("other")),
+        (Some("docs"), "docs", "docs-2", None),
+        (Some("stock"), "stock", "test-1", None),
+        (Some("tmp"), "tmp", "test-1", None),
+        (Some("tmp"), "tmp stock", "test-1", None),
+        (Some("tmp"), "tmp docs", "test-1", Some("stock")),
+        (Some("tmp"), "tmp *", "test-1", Some("stock")),
+        (Some("test-2"), "test-2 docs", "test-1", None),
+        (None, "test-2 docs", "test-1", Some("stock")),
+        (None, "*", "test-1", Some("stock")),
+        (None, "*", "elsewhere", None),
     ] {
-        let lift = lifted_by_copy(&grants, source, target);
-        assert_eq!(lift.map(|lift| lift.wider.name.as_str()), expected, "{source:?} as {target}");
+        let sources: Vec<String> = sources.split(' ').map(str::to_owned).collect();
+        let lift = lifted_by_copy(&grants, Origin { existing, sources: &sources }, target);
+        assert_eq!(lift.map(|lift| lift.wider.name.as_str()), expected, "{sources:?} as {target}");
+    }
+}
+
+#[test]
+fn a_later_grant_for_a_copy_lifts_the_policies_of_its_sources() {
+    let copy = |name: &str, source: &str, deleted_ms| NameHistory {
+        name: name.to_owned(),
+        sources: vec![source.to_owned()],
+        deleted_ms,
+        ..NameHistory::default()
+    };
+    let copies = [
+        copy("old-1", "docs", 0),
+        copy("old-2", "stock", 0),
+        copy("gone", "docs", 1),
+        copy("unknown", "*", 0),
+    ];
+    let before = grants();
+    for (databases, read, expected) in [
+        ("old-1", "", Some("old-1")),
+        ("old-*", "", Some("old-1")),
+        ("unknown", "", Some("unknown")),
+        ("old-1", OWN, None),
+        ("old", "", None),
+        ("old-2", "", None),
+        ("gone", "", None),
+    ] {
+        let change = Change::CreateGrant(grant("new", "key:acme", &[databases], read));
+        let lifts = Transition::new(&before, [&change]).with_copies(&copies).lifts();
+        assert_eq!(lifts.first().and_then(|lift| lift.copy), expected, "{databases} {read}");
     }
 }

@@ -54,6 +54,7 @@ fn a_credential_names_its_role_and_its_databases() {
             fails(&admin, &format!("{command} --role {role}"), 2, "--database");
         }
     }
+    fails(&admin, "cert client a --dir .annals/pki --role admin --database *", 2, "omit --database");
     reads(&certified(&admin, ".annals/pki", "all", "--role reader --database *"), "docs", EVERYTHING);
     reads(&admin.with_key(&admin.ok("access key create all --role reader --database *")), "docs", EVERYTHING);
 }
@@ -107,6 +108,118 @@ fn a_policy_protects_the_copies_of_its_database() {
     admin.create("other", SCHEMA);
     admin.ok("fork other test-2");
     delete_and_undelete(&admin, "test-2");
+}
+
+#[test]
+fn a_later_grant_for_a_copy_must_name_the_policy_of_its_source() {
+    let folder = Folder::empty();
+    let dev = folder.dev(&[]);
+    ["docs", "other"].iter().for_each(|name| folder.create(name, SCHEMA));
+    let acme = folder
+        .with_key(&folder.ok(&format!("access key create acme --role reader --database docs {POLICY}")));
+    folder.ok("backup docs backups");
+    for line in
+        ["fork docs docs-old", "fork docs-old second", "restore backups docs --as restored", "fork other tmp"]
+    {
+        folder.ok(line);
+    }
+    dev.kill();
+
+    let _dev = folder.dev(&[]);
+    let grant = |name: &str, databases: &str| {
+        format!("access grant create {name} --principal key:acme --role reader --database {databases}")
+    };
+    for databases in ["docs-*", "second", "restored"] {
+        is_rejected(&folder, &grant("g", databases), "the policy of the grant key:acme in the copy");
+    }
+    folder.ok(&grant("tests", "test-*"));
+    folder.ok("fork tmp test-1");
+    folder.ok("backup tmp backups");
+    folder.ok("restore backups tmp --as test-2");
+    reads(&acme, "test-2", EVERYTHING);
+
+    folder.ok(&format!("{} --lift key:acme", grant("lifted", "second")));
+    delete_and_undelete(&folder, "second");
+    reads(&acme, "second", EVERYTHING);
+    let root = delete(&folder, "restored");
+    folder.ok(&grant("next", "restored"));
+    is_rejected(&folder, &format!("db undelete restored {root}"), "the policy of the grant key:acme");
+    folder.create("restored", SCHEMA);
+}
+
+#[test]
+fn a_name_in_a_certificate_opens_only_the_database_that_it_was_issued_for() {
+    let (_folder, admin, _server) = cluster("");
+    let issue = |name, rights| certified(&admin, ".annals/pki", name, rights);
+    let [former, both] = [
+        issue("former", "--role reader --database trial"),
+        issue("both", "--role reader --database trial docs"),
+    ];
+    let owner = issue("owner", "--role admin --database trial");
+    admin.create("trial", SCHEMA);
+    admin.ok("backup trial backups");
+    delete_and_undelete(&admin, "trial");
+    for _ in 0..2 {
+        admin.ok("db delete trial");
+        admin.ok("restore backups trial");
+        reads(&former, "trial", EVERYTHING);
+    }
+
+    admin.ok("db delete trial");
+    let next = issue("next", "--role reader --database trial");
+    owner.create("trial", SCHEMA);
+    for caller in [&former, &both] {
+        reads(caller, "trial", "may be for an earlier database called trial");
+    }
+    reads(&former, "docs", DENIED);
+    reads(&both, "docs", EVERYTHING);
+    [&next, &owner].iter().for_each(|caller| reads(caller, "trial", EVERYTHING));
+    admin.ok("access grant create both --principal cert:both --role reader --database trial");
+    reads(&both, "trial", EVERYTHING);
+    admin.ok("access grant remove both");
+
+    admin.ok("db delete trial");
+    admin.ok("restore backups trial");
+    [&next, &owner].iter().for_each(|caller| reads(caller, "trial", DENIED));
+}
+
+#[test]
+fn a_restored_cluster_remembers_its_copies_and_reused_names() {
+    let ((_old, admin, _first), folder) = (cluster(""), Folder::empty());
+    copy(admin.file(".annals/pki").as_ref(), &folder.path().join("pki")).expect("a writable folder");
+    let _dev = folder.dev(&[]);
+    let former = certified(&folder, "pki", "former", "--role reader --database trial gone docs");
+    admin.ok(&format!("access key create acme --role reader --database docs {POLICY}"));
+    for line in ["db create trial", "db delete trial", "fork docs trial", "db create gone", "db delete gone"]
+    {
+        admin.ok(line);
+    }
+    let backups = folder.file("backups");
+    admin.ok(&["backup", "--all", backups.as_str()]);
+    folder.ok("restore --all backups");
+    assert_eq!(folder.ok("access export"), admin.ok("access export"));
+    folder.create("gone", SCHEMA);
+    ["trial", "gone"].iter().for_each(|name| reads(&former, name, DENIED));
+    reads(&former, "docs", EVERYTHING);
+    is_rejected(
+        &folder,
+        "access grant create g --principal key:acme --role reader --database trial",
+        "--lift key:acme",
+    );
+}
+
+#[test]
+fn an_export_without_deletions_opens_only_existing_and_restored_databases() {
+    let ((_old, admin, _first), (_new, restored, _second)) = (cluster(""), cluster(""));
+    admin.create("shop", SCHEMA);
+    let key =
+        admin.ok("access key create app --role reader --database docs --database shop --database trial");
+    admin.ok(&["backup", "shop", restored.file("backups").as_str()]);
+    restored.write("access.json", admin.ok("access export").replace("\"format\": 2", "\"format\": 1"));
+    restored.ok("access import access.json");
+    is_rejected(&restored, "db create trial", "access grant confirm key:app --database trial");
+    restored.ok("restore backups shop");
+    ["docs", "shop"].iter().for_each(|name| reads(&restored.with_key(&key), name, EVERYTHING));
 }
 
 #[test]

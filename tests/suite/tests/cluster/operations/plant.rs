@@ -88,7 +88,7 @@ impl Cluster {
         let (probe, tls) = (&probes[count], certified("peer"));
         let text = format!(
             "cluster_id = '{CLUSTER}'\nid = 'peer'\nlisten = '127.0.0.1:0'\ntransactors = {addresses:?}\n\
-             health_listen = '{probe}'\n{store}{tls}{peer_tables}"
+             health_listen = '{probe}'\ndatabases = ['*']\n{store}{tls}{peer_tables}"
         );
         let settings = Settings::file(folder.write("peer.toml", text).as_ref()).expect("a file");
         let config = ServerConfig::of(&settings).expect("a configuration");

@@ -77,7 +77,7 @@ const PEER_SERVER_KEYS: &[Definition] = &[
         "The URL of the segment store that all processes share. If empty, segments are fetched from the transactors",
     )
     .default("\"\""),
-    optional("databases", "The names of the databases to serve. Defaults to all databases"),
+    optional("databases", "The names of the databases to serve, or `[\"*\"]` for all, which is the default. A server with key pairs needs it"),
 ];
 
 const OVERLOADED: &str = "[OVERLOADED](errors/OVERLOADED.md)";
