@@ -361,6 +361,90 @@ func (x *FormerDatabase) GetIncarnation() []byte {
 	return nil
 }
 
+type NameHistory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Sources       []string               `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
+	Incarnations  [][]byte               `protobuf:"bytes,3,rep,name=incarnations,proto3" json:"incarnations,omitempty"`
+	DeletedMs     int64                  `protobuf:"varint,4,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	ReusedMs      int64                  `protobuf:"varint,5,opt,name=reused_ms,json=reusedMs,proto3" json:"reused_ms,omitempty"`
+	Creator       string                 `protobuf:"bytes,6,opt,name=creator,proto3" json:"creator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NameHistory) Reset() {
+	*x = NameHistory{}
+	mi := &file_annals_goclient_access_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NameHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NameHistory) ProtoMessage() {}
+
+func (x *NameHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_annals_goclient_access_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NameHistory.ProtoReflect.Descriptor instead.
+func (*NameHistory) Descriptor() ([]byte, []int) {
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NameHistory) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NameHistory) GetSources() []string {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *NameHistory) GetIncarnations() [][]byte {
+	if x != nil {
+		return x.Incarnations
+	}
+	return nil
+}
+
+func (x *NameHistory) GetDeletedMs() int64 {
+	if x != nil {
+		return x.DeletedMs
+	}
+	return 0
+}
+
+func (x *NameHistory) GetReusedMs() int64 {
+	if x != nil {
+		return x.ReusedMs
+	}
+	return 0
+}
+
+func (x *NameHistory) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
+}
+
 type Policy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Read          string                 `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
@@ -372,7 +456,7 @@ type Policy struct {
 
 func (x *Policy) Reset() {
 	*x = Policy{}
-	mi := &file_annals_goclient_access_proto_msgTypes[4]
+	mi := &file_annals_goclient_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -384,7 +468,7 @@ func (x *Policy) String() string {
 func (*Policy) ProtoMessage() {}
 
 func (x *Policy) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[4]
+	mi := &file_annals_goclient_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -397,7 +481,7 @@ func (x *Policy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policy.ProtoReflect.Descriptor instead.
 func (*Policy) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{4}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Policy) GetRead() string {
@@ -432,7 +516,7 @@ type RevokedCertificate struct {
 
 func (x *RevokedCertificate) Reset() {
 	*x = RevokedCertificate{}
-	mi := &file_annals_goclient_access_proto_msgTypes[5]
+	mi := &file_annals_goclient_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +528,7 @@ func (x *RevokedCertificate) String() string {
 func (*RevokedCertificate) ProtoMessage() {}
 
 func (x *RevokedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[5]
+	mi := &file_annals_goclient_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +541,7 @@ func (x *RevokedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokedCertificate.ProtoReflect.Descriptor instead.
 func (*RevokedCertificate) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{5}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RevokedCertificate) GetSerial() string {
@@ -491,13 +575,15 @@ type AccessRules struct {
 	TokenSecret            []byte                 `protobuf:"bytes,6,opt,name=token_secret,json=tokenSecret,proto3" json:"token_secret,omitempty"`
 	StoreOwner             []byte                 `protobuf:"bytes,7,opt,name=store_owner,json=storeOwner,proto3" json:"store_owner,omitempty"`
 	RestrictedCertificates []string               `protobuf:"bytes,8,rep,name=restricted_certificates,json=restrictedCertificates,proto3" json:"restricted_certificates,omitempty"`
+	RestoredFrom           *RestoredBackup        `protobuf:"bytes,9,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
+	NameHistories          []*NameHistory         `protobuf:"bytes,10,rep,name=name_histories,json=nameHistories,proto3" json:"name_histories,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
 
 func (x *AccessRules) Reset() {
 	*x = AccessRules{}
-	mi := &file_annals_goclient_access_proto_msgTypes[6]
+	mi := &file_annals_goclient_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +595,7 @@ func (x *AccessRules) String() string {
 func (*AccessRules) ProtoMessage() {}
 
 func (x *AccessRules) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[6]
+	mi := &file_annals_goclient_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +608,7 @@ func (x *AccessRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRules.ProtoReflect.Descriptor instead.
 func (*AccessRules) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{6}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AccessRules) GetRevision() uint64 {
@@ -581,6 +667,80 @@ func (x *AccessRules) GetRestrictedCertificates() []string {
 	return nil
 }
 
+func (x *AccessRules) GetRestoredFrom() *RestoredBackup {
+	if x != nil {
+		return x.RestoredFrom
+	}
+	return nil
+}
+
+func (x *AccessRules) GetNameHistories() []*NameHistory {
+	if x != nil {
+		return x.NameHistories
+	}
+	return nil
+}
+
+type RestoredBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	AsOfMs        int64                  `protobuf:"varint,2,opt,name=as_of_ms,json=asOfMs,proto3" json:"as_of_ms,omitempty"`
+	LogIndex      uint64                 `protobuf:"varint,3,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredBackup) Reset() {
+	*x = RestoredBackup{}
+	mi := &file_annals_goclient_access_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredBackup) ProtoMessage() {}
+
+func (x *RestoredBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_annals_goclient_access_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredBackup.ProtoReflect.Descriptor instead.
+func (*RestoredBackup) Descriptor() ([]byte, []int) {
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RestoredBackup) GetCluster() []byte {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+func (x *RestoredBackup) GetAsOfMs() int64 {
+	if x != nil {
+		return x.AsOfMs
+	}
+	return 0
+}
+
+func (x *RestoredBackup) GetLogIndex() uint64 {
+	if x != nil {
+		return x.LogIndex
+	}
+	return 0
+}
+
 type AccessChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Change:
@@ -593,6 +753,8 @@ type AccessChange struct {
 	//	*AccessChange_RevokeCertificate
 	//	*AccessChange_TokenSecret
 	//	*AccessChange_RestrictCertificate
+	//	*AccessChange_RecordRestore
+	//	*AccessChange_MergeNameHistory
 	Change        isAccessChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -600,7 +762,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_annals_goclient_access_proto_msgTypes[7]
+	mi := &file_annals_goclient_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +774,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[7]
+	mi := &file_annals_goclient_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +787,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{7}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AccessChange) GetChange() isAccessChange_Change {
@@ -707,6 +869,24 @@ func (x *AccessChange) GetRestrictCertificate() string {
 	return ""
 }
 
+func (x *AccessChange) GetRecordRestore() *RestoredBackup {
+	if x != nil {
+		if x, ok := x.Change.(*AccessChange_RecordRestore); ok {
+			return x.RecordRestore
+		}
+	}
+	return nil
+}
+
+func (x *AccessChange) GetMergeNameHistory() *NameHistory {
+	if x != nil {
+		if x, ok := x.Change.(*AccessChange_MergeNameHistory); ok {
+			return x.MergeNameHistory
+		}
+	}
+	return nil
+}
+
 type isAccessChange_Change interface {
 	isAccessChange_Change()
 }
@@ -743,6 +923,14 @@ type AccessChange_RestrictCertificate struct {
 	RestrictCertificate string `protobuf:"bytes,8,opt,name=restrict_certificate,json=restrictCertificate,proto3,oneof"`
 }
 
+type AccessChange_RecordRestore struct {
+	RecordRestore *RestoredBackup `protobuf:"bytes,9,opt,name=record_restore,json=recordRestore,proto3,oneof"`
+}
+
+type AccessChange_MergeNameHistory struct {
+	MergeNameHistory *NameHistory `protobuf:"bytes,10,opt,name=merge_name_history,json=mergeNameHistory,proto3,oneof"`
+}
+
 func (*AccessChange_CreateKey) isAccessChange_Change() {}
 
 func (*AccessChange_RevokeKey) isAccessChange_Change() {}
@@ -759,6 +947,10 @@ func (*AccessChange_TokenSecret) isAccessChange_Change() {}
 
 func (*AccessChange_RestrictCertificate) isAccessChange_Change() {}
 
+func (*AccessChange_RecordRestore) isAccessChange_Change() {}
+
+func (*AccessChange_MergeNameHistory) isAccessChange_Change() {}
+
 type UpdateAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*AccessChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -770,7 +962,7 @@ type UpdateAccessRequest struct {
 
 func (x *UpdateAccessRequest) Reset() {
 	*x = UpdateAccessRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[8]
+	mi := &file_annals_goclient_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +974,7 @@ func (x *UpdateAccessRequest) String() string {
 func (*UpdateAccessRequest) ProtoMessage() {}
 
 func (x *UpdateAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[8]
+	mi := &file_annals_goclient_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +987,7 @@ func (x *UpdateAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateAccessRequest.ProtoReflect.Descriptor instead.
 func (*UpdateAccessRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{8}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UpdateAccessRequest) GetChanges() []*AccessChange {
@@ -829,7 +1021,7 @@ type UpdateAccessResponse struct {
 
 func (x *UpdateAccessResponse) Reset() {
 	*x = UpdateAccessResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[9]
+	mi := &file_annals_goclient_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +1033,7 @@ func (x *UpdateAccessResponse) String() string {
 func (*UpdateAccessResponse) ProtoMessage() {}
 
 func (x *UpdateAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[9]
+	mi := &file_annals_goclient_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +1046,7 @@ func (x *UpdateAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateAccessResponse.ProtoReflect.Descriptor instead.
 func (*UpdateAccessResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{9}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateAccessResponse) GetRevision() uint64 {
@@ -879,7 +1071,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[10]
+	mi := &file_annals_goclient_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +1083,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[10]
+	mi := &file_annals_goclient_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +1096,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{10}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{12}
 }
 
 type ListAccessResponse struct {
@@ -916,7 +1108,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[11]
+	mi := &file_annals_goclient_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1120,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[11]
+	mi := &file_annals_goclient_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1133,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{11}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListAccessResponse) GetRules() *AccessRules {
@@ -959,7 +1151,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[12]
+	mi := &file_annals_goclient_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1163,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[12]
+	mi := &file_annals_goclient_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1176,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{12}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{14}
 }
 
 type WhoAmIResponse struct {
@@ -1000,7 +1192,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[13]
+	mi := &file_annals_goclient_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1204,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[13]
+	mi := &file_annals_goclient_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1217,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{13}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WhoAmIResponse) GetPrincipal() string {
@@ -1076,7 +1268,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_annals_goclient_access_proto_msgTypes[14]
+	mi := &file_annals_goclient_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1280,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[14]
+	mi := &file_annals_goclient_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1293,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{14}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -1152,7 +1344,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_annals_goclient_access_proto_msgTypes[15]
+	mi := &file_annals_goclient_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1356,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[15]
+	mi := &file_annals_goclient_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1369,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{15}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CheckAccessResponse) GetRole() AccessRole {
@@ -1226,7 +1418,7 @@ type CheckedFact struct {
 
 func (x *CheckedFact) Reset() {
 	*x = CheckedFact{}
-	mi := &file_annals_goclient_access_proto_msgTypes[16]
+	mi := &file_annals_goclient_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1238,7 +1430,7 @@ func (x *CheckedFact) String() string {
 func (*CheckedFact) ProtoMessage() {}
 
 func (x *CheckedFact) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[16]
+	mi := &file_annals_goclient_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1251,7 +1443,7 @@ func (x *CheckedFact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedFact.ProtoReflect.Descriptor instead.
 func (*CheckedFact) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{16}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CheckedFact) GetFact() string {
@@ -1285,7 +1477,7 @@ type CheckedTransaction struct {
 
 func (x *CheckedTransaction) Reset() {
 	*x = CheckedTransaction{}
-	mi := &file_annals_goclient_access_proto_msgTypes[17]
+	mi := &file_annals_goclient_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1489,7 @@ func (x *CheckedTransaction) String() string {
 func (*CheckedTransaction) ProtoMessage() {}
 
 func (x *CheckedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[17]
+	mi := &file_annals_goclient_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1502,7 @@ func (x *CheckedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedTransaction.ProtoReflect.Descriptor instead.
 func (*CheckedTransaction) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{17}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CheckedTransaction) GetAllowed() bool {
@@ -1340,7 +1532,7 @@ type ForwardedCaller struct {
 
 func (x *ForwardedCaller) Reset() {
 	*x = ForwardedCaller{}
-	mi := &file_annals_goclient_access_proto_msgTypes[18]
+	mi := &file_annals_goclient_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1544,7 @@ func (x *ForwardedCaller) String() string {
 func (*ForwardedCaller) ProtoMessage() {}
 
 func (x *ForwardedCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_access_proto_msgTypes[18]
+	mi := &file_annals_goclient_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1557,7 @@ func (x *ForwardedCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedCaller.ProtoReflect.Descriptor instead.
 func (*ForwardedCaller) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_access_proto_rawDescGZIP(), []int{18}
+	return file_annals_goclient_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ForwardedCaller) GetPrincipal() string {
@@ -1431,7 +1623,15 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\x11deleted_databases\x18\a \x03(\v2\x1f.annals.goclient.FormerDatabaseR\x10deletedDatabases\"F\n" +
 	"\x0eFormerDatabase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\fR\vincarnation\"P\n" +
+	"\vincarnation\x18\x02 \x01(\fR\vincarnation\"\xb5\x01\n" +
+	"\vNameHistory\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\asources\x18\x02 \x03(\tR\asources\x12\"\n" +
+	"\fincarnations\x18\x03 \x03(\fR\fincarnations\x12\x1d\n" +
+	"\n" +
+	"deleted_ms\x18\x04 \x01(\x03R\tdeletedMs\x12\x1b\n" +
+	"\treused_ms\x18\x05 \x01(\x03R\breusedMs\x12\x18\n" +
+	"\acreator\x18\x06 \x01(\tR\acreator\"P\n" +
 	"\x06Policy\x12\x12\n" +
 	"\x04read\x18\x01 \x01(\tR\x04read\x12\x14\n" +
 	"\x05write\x18\x02 \x01(\tR\x05write\x12\x1c\n" +
@@ -1440,7 +1640,7 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x12\n" +
 	"\x04note\x18\x02 \x01(\tR\x04note\x12\x1d\n" +
 	"\n" +
-	"revoked_ms\x18\x03 \x01(\x03R\trevokedMs\"\x87\x03\n" +
+	"revoked_ms\x18\x03 \x01(\x03R\trevokedMs\"\x92\x04\n" +
 	"\vAccessRules\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12'\n" +
 	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\x12.\n" +
@@ -1450,7 +1650,14 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\ftoken_secret\x18\x06 \x01(\fR\vtokenSecret\x12\x1f\n" +
 	"\vstore_owner\x18\a \x01(\fR\n" +
 	"storeOwner\x127\n" +
-	"\x17restricted_certificates\x18\b \x03(\tR\x16restrictedCertificates\"\xc7\x03\n" +
+	"\x17restricted_certificates\x18\b \x03(\tR\x16restrictedCertificates\x12D\n" +
+	"\rrestored_from\x18\t \x01(\v2\x1f.annals.goclient.RestoredBackupR\frestoredFrom\x12C\n" +
+	"\x0ename_histories\x18\n" +
+	" \x03(\v2\x1c.annals.goclient.NameHistoryR\rnameHistories\"a\n" +
+	"\x0eRestoredBackup\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
+	"\bas_of_ms\x18\x02 \x01(\x03R\x06asOfMs\x12\x1b\n" +
+	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\"\xdf\x04\n" +
 	"\fAccessChange\x12;\n" +
 	"\n" +
 	"create_key\x18\x01 \x01(\v2\x1a.annals.goclient.AccessKeyH\x00R\tcreateKey\x12\x1f\n" +
@@ -1461,7 +1668,10 @@ const file_annals_goclient_access_proto_rawDesc = "" +
 	"\fremove_grant\x18\x05 \x01(\tH\x00R\vremoveGrant\x12T\n" +
 	"\x12revoke_certificate\x18\x06 \x01(\v2#.annals.goclient.RevokedCertificateH\x00R\x11revokeCertificate\x12#\n" +
 	"\ftoken_secret\x18\a \x01(\fH\x00R\vtokenSecret\x123\n" +
-	"\x14restrict_certificate\x18\b \x01(\tH\x00R\x13restrictCertificateB\b\n" +
+	"\x14restrict_certificate\x18\b \x01(\tH\x00R\x13restrictCertificate\x12H\n" +
+	"\x0erecord_restore\x18\t \x01(\v2\x1f.annals.goclient.RestoredBackupH\x00R\rrecordRestore\x12L\n" +
+	"\x12merge_name_history\x18\n" +
+	" \x01(\v2\x1c.annals.goclient.NameHistoryH\x00R\x10mergeNameHistoryB\b\n" +
 	"\x06change\"\x81\x01\n" +
 	"\x13UpdateAccessRequest\x127\n" +
 	"\achanges\x18\x01 \x03(\v2\x1d.annals.goclient.AccessChangeR\achanges\x12\x1d\n" +
@@ -1537,65 +1747,71 @@ func file_annals_goclient_access_proto_rawDescGZIP() []byte {
 }
 
 var file_annals_goclient_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_annals_goclient_access_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_annals_goclient_access_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_annals_goclient_access_proto_goTypes = []any{
 	(AccessRole)(0),              // 0: annals.goclient.AccessRole
 	(*Claim)(nil),                // 1: annals.goclient.Claim
 	(*AccessKey)(nil),            // 2: annals.goclient.AccessKey
 	(*Grant)(nil),                // 3: annals.goclient.Grant
 	(*FormerDatabase)(nil),       // 4: annals.goclient.FormerDatabase
-	(*Policy)(nil),               // 5: annals.goclient.Policy
-	(*RevokedCertificate)(nil),   // 6: annals.goclient.RevokedCertificate
-	(*AccessRules)(nil),          // 7: annals.goclient.AccessRules
-	(*AccessChange)(nil),         // 8: annals.goclient.AccessChange
-	(*UpdateAccessRequest)(nil),  // 9: annals.goclient.UpdateAccessRequest
-	(*UpdateAccessResponse)(nil), // 10: annals.goclient.UpdateAccessResponse
-	(*ListAccessRequest)(nil),    // 11: annals.goclient.ListAccessRequest
-	(*ListAccessResponse)(nil),   // 12: annals.goclient.ListAccessResponse
-	(*WhoAmIRequest)(nil),        // 13: annals.goclient.WhoAmIRequest
-	(*WhoAmIResponse)(nil),       // 14: annals.goclient.WhoAmIResponse
-	(*CheckAccessRequest)(nil),   // 15: annals.goclient.CheckAccessRequest
-	(*CheckAccessResponse)(nil),  // 16: annals.goclient.CheckAccessResponse
-	(*CheckedFact)(nil),          // 17: annals.goclient.CheckedFact
-	(*CheckedTransaction)(nil),   // 18: annals.goclient.CheckedTransaction
-	(*ForwardedCaller)(nil),      // 19: annals.goclient.ForwardedCaller
+	(*NameHistory)(nil),          // 5: annals.goclient.NameHistory
+	(*Policy)(nil),               // 6: annals.goclient.Policy
+	(*RevokedCertificate)(nil),   // 7: annals.goclient.RevokedCertificate
+	(*AccessRules)(nil),          // 8: annals.goclient.AccessRules
+	(*RestoredBackup)(nil),       // 9: annals.goclient.RestoredBackup
+	(*AccessChange)(nil),         // 10: annals.goclient.AccessChange
+	(*UpdateAccessRequest)(nil),  // 11: annals.goclient.UpdateAccessRequest
+	(*UpdateAccessResponse)(nil), // 12: annals.goclient.UpdateAccessResponse
+	(*ListAccessRequest)(nil),    // 13: annals.goclient.ListAccessRequest
+	(*ListAccessResponse)(nil),   // 14: annals.goclient.ListAccessResponse
+	(*WhoAmIRequest)(nil),        // 15: annals.goclient.WhoAmIRequest
+	(*WhoAmIResponse)(nil),       // 16: annals.goclient.WhoAmIResponse
+	(*CheckAccessRequest)(nil),   // 17: annals.goclient.CheckAccessRequest
+	(*CheckAccessResponse)(nil),  // 18: annals.goclient.CheckAccessResponse
+	(*CheckedFact)(nil),          // 19: annals.goclient.CheckedFact
+	(*CheckedTransaction)(nil),   // 20: annals.goclient.CheckedTransaction
+	(*ForwardedCaller)(nil),      // 21: annals.goclient.ForwardedCaller
 }
 var file_annals_goclient_access_proto_depIdxs = []int32{
 	1,  // 0: annals.goclient.AccessKey.claims:type_name -> annals.goclient.Claim
 	1,  // 1: annals.goclient.Grant.when:type_name -> annals.goclient.Claim
 	0,  // 2: annals.goclient.Grant.role:type_name -> annals.goclient.AccessRole
-	5,  // 3: annals.goclient.Grant.policy:type_name -> annals.goclient.Policy
+	6,  // 3: annals.goclient.Grant.policy:type_name -> annals.goclient.Policy
 	4,  // 4: annals.goclient.Grant.deleted_databases:type_name -> annals.goclient.FormerDatabase
 	2,  // 5: annals.goclient.AccessRules.keys:type_name -> annals.goclient.AccessKey
 	3,  // 6: annals.goclient.AccessRules.grants:type_name -> annals.goclient.Grant
-	6,  // 7: annals.goclient.AccessRules.revoked_certificates:type_name -> annals.goclient.RevokedCertificate
-	2,  // 8: annals.goclient.AccessChange.create_key:type_name -> annals.goclient.AccessKey
-	3,  // 9: annals.goclient.AccessChange.create_grant:type_name -> annals.goclient.Grant
-	3,  // 10: annals.goclient.AccessChange.replace_grant:type_name -> annals.goclient.Grant
-	6,  // 11: annals.goclient.AccessChange.revoke_certificate:type_name -> annals.goclient.RevokedCertificate
-	8,  // 12: annals.goclient.UpdateAccessRequest.changes:type_name -> annals.goclient.AccessChange
-	7,  // 13: annals.goclient.ListAccessResponse.rules:type_name -> annals.goclient.AccessRules
-	1,  // 14: annals.goclient.WhoAmIResponse.claims:type_name -> annals.goclient.Claim
-	3,  // 15: annals.goclient.WhoAmIResponse.grants:type_name -> annals.goclient.Grant
-	1,  // 16: annals.goclient.CheckAccessRequest.claims:type_name -> annals.goclient.Claim
-	0,  // 17: annals.goclient.CheckAccessResponse.role:type_name -> annals.goclient.AccessRole
-	3,  // 18: annals.goclient.CheckAccessResponse.grants:type_name -> annals.goclient.Grant
-	17, // 19: annals.goclient.CheckAccessResponse.facts:type_name -> annals.goclient.CheckedFact
-	18, // 20: annals.goclient.CheckAccessResponse.transaction:type_name -> annals.goclient.CheckedTransaction
-	1,  // 21: annals.goclient.ForwardedCaller.claims:type_name -> annals.goclient.Claim
-	13, // 22: annals.goclient.AccessService.WhoAmI:input_type -> annals.goclient.WhoAmIRequest
-	9,  // 23: annals.goclient.AccessService.UpdateAccess:input_type -> annals.goclient.UpdateAccessRequest
-	11, // 24: annals.goclient.AccessService.ListAccess:input_type -> annals.goclient.ListAccessRequest
-	15, // 25: annals.goclient.AccessService.CheckAccess:input_type -> annals.goclient.CheckAccessRequest
-	14, // 26: annals.goclient.AccessService.WhoAmI:output_type -> annals.goclient.WhoAmIResponse
-	10, // 27: annals.goclient.AccessService.UpdateAccess:output_type -> annals.goclient.UpdateAccessResponse
-	12, // 28: annals.goclient.AccessService.ListAccess:output_type -> annals.goclient.ListAccessResponse
-	16, // 29: annals.goclient.AccessService.CheckAccess:output_type -> annals.goclient.CheckAccessResponse
-	26, // [26:30] is the sub-list for method output_type
-	22, // [22:26] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	7,  // 7: annals.goclient.AccessRules.revoked_certificates:type_name -> annals.goclient.RevokedCertificate
+	9,  // 8: annals.goclient.AccessRules.restored_from:type_name -> annals.goclient.RestoredBackup
+	5,  // 9: annals.goclient.AccessRules.name_histories:type_name -> annals.goclient.NameHistory
+	2,  // 10: annals.goclient.AccessChange.create_key:type_name -> annals.goclient.AccessKey
+	3,  // 11: annals.goclient.AccessChange.create_grant:type_name -> annals.goclient.Grant
+	3,  // 12: annals.goclient.AccessChange.replace_grant:type_name -> annals.goclient.Grant
+	7,  // 13: annals.goclient.AccessChange.revoke_certificate:type_name -> annals.goclient.RevokedCertificate
+	9,  // 14: annals.goclient.AccessChange.record_restore:type_name -> annals.goclient.RestoredBackup
+	5,  // 15: annals.goclient.AccessChange.merge_name_history:type_name -> annals.goclient.NameHistory
+	10, // 16: annals.goclient.UpdateAccessRequest.changes:type_name -> annals.goclient.AccessChange
+	8,  // 17: annals.goclient.ListAccessResponse.rules:type_name -> annals.goclient.AccessRules
+	1,  // 18: annals.goclient.WhoAmIResponse.claims:type_name -> annals.goclient.Claim
+	3,  // 19: annals.goclient.WhoAmIResponse.grants:type_name -> annals.goclient.Grant
+	1,  // 20: annals.goclient.CheckAccessRequest.claims:type_name -> annals.goclient.Claim
+	0,  // 21: annals.goclient.CheckAccessResponse.role:type_name -> annals.goclient.AccessRole
+	3,  // 22: annals.goclient.CheckAccessResponse.grants:type_name -> annals.goclient.Grant
+	19, // 23: annals.goclient.CheckAccessResponse.facts:type_name -> annals.goclient.CheckedFact
+	20, // 24: annals.goclient.CheckAccessResponse.transaction:type_name -> annals.goclient.CheckedTransaction
+	1,  // 25: annals.goclient.ForwardedCaller.claims:type_name -> annals.goclient.Claim
+	15, // 26: annals.goclient.AccessService.WhoAmI:input_type -> annals.goclient.WhoAmIRequest
+	11, // 27: annals.goclient.AccessService.UpdateAccess:input_type -> annals.goclient.UpdateAccessRequest
+	13, // 28: annals.goclient.AccessService.ListAccess:input_type -> annals.goclient.ListAccessRequest
+	17, // 29: annals.goclient.AccessService.CheckAccess:input_type -> annals.goclient.CheckAccessRequest
+	16, // 30: annals.goclient.AccessService.WhoAmI:output_type -> annals.goclient.WhoAmIResponse
+	12, // 31: annals.goclient.AccessService.UpdateAccess:output_type -> annals.goclient.UpdateAccessResponse
+	14, // 32: annals.goclient.AccessService.ListAccess:output_type -> annals.goclient.ListAccessResponse
+	18, // 33: annals.goclient.AccessService.CheckAccess:output_type -> annals.goclient.CheckAccessResponse
+	30, // [30:34] is the sub-list for method output_type
+	26, // [26:30] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_access_proto_init() }
@@ -1603,7 +1819,7 @@ func file_annals_goclient_access_proto_init() {
 	if File_annals_goclient_access_proto != nil {
 		return
 	}
-	file_annals_goclient_access_proto_msgTypes[7].OneofWrappers = []any{
+	file_annals_goclient_access_proto_msgTypes[9].OneofWrappers = []any{
 		(*AccessChange_CreateKey)(nil),
 		(*AccessChange_RevokeKey)(nil),
 		(*AccessChange_CreateGrant)(nil),
@@ -1612,6 +1828,8 @@ func file_annals_goclient_access_proto_init() {
 		(*AccessChange_RevokeCertificate)(nil),
 		(*AccessChange_TokenSecret)(nil),
 		(*AccessChange_RestrictCertificate)(nil),
+		(*AccessChange_RecordRestore)(nil),
+		(*AccessChange_MergeNameHistory)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1619,7 +1837,7 @@ func file_annals_goclient_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_annals_goclient_access_proto_rawDesc), len(file_annals_goclient_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

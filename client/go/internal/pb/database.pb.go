@@ -553,6 +553,7 @@ func (*ListDatabasesRequest) Descriptor() ([]byte, []int) {
 type ListDatabasesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Databases     []*DatabaseInfo        `protobuf:"bytes,1,rep,name=databases,proto3" json:"databases,omitempty"`
+	LogIndex      uint64                 `protobuf:"varint,2,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,6 +593,13 @@ func (x *ListDatabasesResponse) GetDatabases() []*DatabaseInfo {
 		return x.Databases
 	}
 	return nil
+}
+
+func (x *ListDatabasesResponse) GetLogIndex() uint64 {
+	if x != nil {
+		return x.LogIndex
+	}
+	return 0
 }
 
 type BasisRequest struct {
@@ -842,9 +850,10 @@ const file_annals_goclient_database_proto_rawDesc = "" +
 	"\x0eretain_seconds\x18\x04 \x01(\x04R\rretainSeconds\x12\x1f\n" +
 	"\vloss_reason\x18\x05 \x01(\tR\n" +
 	"lossReason\"\x16\n" +
-	"\x14ListDatabasesRequest\"T\n" +
+	"\x14ListDatabasesRequest\"q\n" +
 	"\x15ListDatabasesResponse\x12;\n" +
-	"\tdatabases\x18\x01 \x03(\v2\x1d.annals.goclient.DatabaseInfoR\tdatabases\"*\n" +
+	"\tdatabases\x18\x01 \x03(\v2\x1d.annals.goclient.DatabaseInfoR\tdatabases\x12\x1b\n" +
+	"\tlog_index\x18\x02 \x01(\x04R\blogIndex\"*\n" +
 	"\fBasisRequest\x12\x1a\n" +
 	"\bdatabase\x18\x01 \x01(\tR\bdatabase\"J\n" +
 	"\rBasisResponse\x129\n" +

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x16\x61nnals/v1/access.proto\x12\tannals.v1\"\"\n\x05\x43laim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x65\x64n\x18\x02 \x01(\t\"\x92\x01\n\tAccessKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0e\n\x06sha256\x18\x03 \x01(\x0c\x12\x11\n\tprincipal\x18\x04 \x01(\t\x12\x12\n\ncreated_ms\x18\x05 \x01(\x03\x12\x12\n\nexpires_ms\x18\x06 \x01(\x03\x12 \n\x06\x63laims\x18\x07 \x03(\x0b\x32\x10.annals.v1.Claim\"\xd9\x01\n\x05Grant\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tprincipal\x18\x02 \x01(\t\x12\x1e\n\x04when\x18\x03 \x03(\x0b\x32\x10.annals.v1.Claim\x12#\n\x04role\x18\x04 \x01(\x0e\x32\x15.annals.v1.AccessRole\x12\x11\n\tdatabases\x18\x05 \x03(\t\x12!\n\x06policy\x18\x06 \x01(\x0b\x32\x11.annals.v1.Policy\x12\x34\n\x11\x64\x65leted_databases\x18\x07 \x03(\x0b\x32\x19.annals.v1.FormerDatabase\"3\n\x0e\x46ormerDatabase\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\"8\n\x06Policy\x12\x0c\n\x04read\x18\x01 \x01(\t\x12\r\n\x05write\x18\x02 \x01(\t\x12\x11\n\tfunctions\x18\x03 \x03(\t\"F\n\x12RevokedCertificate\x12\x0e\n\x06serial\x18\x01 \x01(\t\x12\x0c\n\x04note\x18\x02 \x01(\t\x12\x12\n\nrevoked_ms\x18\x03 \x01(\x03\"\x87\x02\n\x0b\x41\x63\x63\x65ssRules\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x17\n\x0f\x63luster_version\x18\x02 \x01(\r\x12\"\n\x04keys\x18\x03 \x03(\x0b\x32\x14.annals.v1.AccessKey\x12 \n\x06grants\x18\x04 \x03(\x0b\x32\x10.annals.v1.Grant\x12;\n\x14revoked_certificates\x18\x05 \x03(\x0b\x32\x1d.annals.v1.RevokedCertificate\x12\x14\n\x0ctoken_secret\x18\x06 \x01(\x0c\x12\x13\n\x0bstore_owner\x18\x07 \x01(\x0c\x12\x1f\n\x17restricted_certificates\x18\x08 \x03(\t\"\xbc\x02\n\x0c\x41\x63\x63\x65ssChange\x12*\n\ncreate_key\x18\x01 \x01(\x0b\x32\x14.annals.v1.AccessKeyH\x00\x12\x14\n\nrevoke_key\x18\x02 \x01(\tH\x00\x12(\n\x0c\x63reate_grant\x18\x03 \x01(\x0b\x32\x10.annals.v1.GrantH\x00\x12)\n\rreplace_grant\x18\x04 \x01(\x0b\x32\x10.annals.v1.GrantH\x00\x12\x16\n\x0cremove_grant\x18\x05 \x01(\tH\x00\x12;\n\x12revoke_certificate\x18\x06 \x01(\x0b\x32\x1d.annals.v1.RevokedCertificateH\x00\x12\x16\n\x0ctoken_secret\x18\x07 \x01(\x0cH\x00\x12\x1e\n\x14restrict_certificate\x18\x08 \x01(\tH\x00\x42\x08\n\x06\x63hange\"a\n\x13UpdateAccessRequest\x12(\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x17.annals.v1.AccessChange\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\x12\x0c\n\x04lift\x18\x03 \x03(\t\"9\n\x14UpdateAccessResponse\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x0f\n\x07\x63hanged\x18\x02 \x03(\x08\"\x13\n\x11ListAccessRequest\";\n\x12ListAccessResponse\x12%\n\x05rules\x18\x01 \x01(\x0b\x32\x16.annals.v1.AccessRules\"\x0f\n\rWhoAmIRequest\"\x8f\x01\n\x0eWhoAmIResponse\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x12\n\ncredential\x18\x02 \x01(\t\x12\x12\n\nexpires_ms\x18\x03 \x01(\x03\x12 \n\x06\x63laims\x18\x04 \x03(\x0b\x32\x10.annals.v1.Claim\x12 \n\x06grants\x18\x05 \x03(\x0b\x32\x10.annals.v1.Grant\"~\n\x12\x43heckAccessRequest\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12 \n\x06\x63laims\x18\x02 \x03(\x0b\x32\x10.annals.v1.Claim\x12\x10\n\x08\x64\x61tabase\x18\x03 \x01(\t\x12\x10\n\x08\x65ntities\x18\x04 \x03(\t\x12\x0f\n\x07tx_data\x18\x05 \x01(\t\"\xc6\x01\n\x13\x43heckAccessResponse\x12#\n\x04role\x18\x01 \x01(\x0e\x32\x15.annals.v1.AccessRole\x12 \n\x06grants\x18\x02 \x03(\x0b\x32\x10.annals.v1.Grant\x12\r\n\x05notes\x18\x03 \x03(\t\x12%\n\x05\x66\x61\x63ts\x18\x04 \x03(\x0b\x32\x16.annals.v1.CheckedFact\x12\x32\n\x0btransaction\x18\x05 \x01(\x0b\x32\x1d.annals.v1.CheckedTransaction\"<\n\x0b\x43heckedFact\x12\x0c\n\x04\x66\x61\x63t\x18\x01 \x01(\t\x12\x0f\n\x07visible\x18\x02 \x01(\x08\x12\x0e\n\x06reason\x18\x03 \x01(\t\"5\n\x12\x43heckedTransaction\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\"}\n\x0f\x46orwardedCaller\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x0e\n\x06key_id\x18\x02 \x01(\t\x12 \n\x06\x63laims\x18\x03 \x03(\x0b\x32\x10.annals.v1.Claim\x12\x12\n\nexpires_ms\x18\x04 \x01(\x03\x12\x11\n\tdatabases\x18\x05 \x03(\t*p\n\nAccessRole\x12\x1b\n\x17\x41\x43\x43\x45SS_ROLE_UNSPECIFIED\x10\x00\x12\x16\n\x12\x41\x43\x43\x45SS_ROLE_READER\x10\x01\x12\x16\n\x12\x41\x43\x43\x45SS_ROLE_WRITER\x10\x02\x12\x15\n\x11\x41\x43\x43\x45SS_ROLE_ADMIN\x10\x03\x32\xb8\x02\n\rAccessService\x12=\n\x06WhoAmI\x12\x18.annals.v1.WhoAmIRequest\x1a\x19.annals.v1.WhoAmIResponse\x12O\n\x0cUpdateAccess\x12\x1e.annals.v1.UpdateAccessRequest\x1a\x1f.annals.v1.UpdateAccessResponse\x12I\n\nListAccess\x12\x1c.annals.v1.ListAccessRequest\x1a\x1d.annals.v1.ListAccessResponse\x12L\n\x0b\x43heckAccess\x12\x1d.annals.v1.CheckAccessRequest\x1a\x1e.annals.v1.CheckAccessResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x16\x61nnals/v1/access.proto\x12\tannals.v1\"\"\n\x05\x43laim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x65\x64n\x18\x02 \x01(\t\"\x92\x01\n\tAccessKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0e\n\x06sha256\x18\x03 \x01(\x0c\x12\x11\n\tprincipal\x18\x04 \x01(\t\x12\x12\n\ncreated_ms\x18\x05 \x01(\x03\x12\x12\n\nexpires_ms\x18\x06 \x01(\x03\x12 \n\x06\x63laims\x18\x07 \x03(\x0b\x32\x10.annals.v1.Claim\"\xd9\x01\n\x05Grant\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tprincipal\x18\x02 \x01(\t\x12\x1e\n\x04when\x18\x03 \x03(\x0b\x32\x10.annals.v1.Claim\x12#\n\x04role\x18\x04 \x01(\x0e\x32\x15.annals.v1.AccessRole\x12\x11\n\tdatabases\x18\x05 \x03(\t\x12!\n\x06policy\x18\x06 \x01(\x0b\x32\x11.annals.v1.Policy\x12\x34\n\x11\x64\x65leted_databases\x18\x07 \x03(\x0b\x32\x19.annals.v1.FormerDatabase\"3\n\x0e\x46ormerDatabase\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\"z\n\x0bNameHistory\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07sources\x18\x02 \x03(\t\x12\x14\n\x0cincarnations\x18\x03 \x03(\x0c\x12\x12\n\ndeleted_ms\x18\x04 \x01(\x03\x12\x11\n\treused_ms\x18\x05 \x01(\x03\x12\x0f\n\x07\x63reator\x18\x06 \x01(\t\"8\n\x06Policy\x12\x0c\n\x04read\x18\x01 \x01(\t\x12\r\n\x05write\x18\x02 \x01(\t\x12\x11\n\tfunctions\x18\x03 \x03(\t\"F\n\x12RevokedCertificate\x12\x0e\n\x06serial\x18\x01 \x01(\t\x12\x0c\n\x04note\x18\x02 \x01(\t\x12\x12\n\nrevoked_ms\x18\x03 \x01(\x03\"\xe9\x02\n\x0b\x41\x63\x63\x65ssRules\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x17\n\x0f\x63luster_version\x18\x02 \x01(\r\x12\"\n\x04keys\x18\x03 \x03(\x0b\x32\x14.annals.v1.AccessKey\x12 \n\x06grants\x18\x04 \x03(\x0b\x32\x10.annals.v1.Grant\x12;\n\x14revoked_certificates\x18\x05 \x03(\x0b\x32\x1d.annals.v1.RevokedCertificate\x12\x14\n\x0ctoken_secret\x18\x06 \x01(\x0c\x12\x13\n\x0bstore_owner\x18\x07 \x01(\x0c\x12\x1f\n\x17restricted_certificates\x18\x08 \x03(\t\x12\x30\n\rrestored_from\x18\t \x01(\x0b\x32\x19.annals.v1.RestoredBackup\x12.\n\x0ename_histories\x18\n \x03(\x0b\x32\x16.annals.v1.NameHistory\"F\n\x0eRestoredBackup\x12\x0f\n\x07\x63luster\x18\x01 \x01(\x0c\x12\x10\n\x08\x61s_of_ms\x18\x02 \x01(\x03\x12\x11\n\tlog_index\x18\x03 \x01(\x04\"\xa7\x03\n\x0c\x41\x63\x63\x65ssChange\x12*\n\ncreate_key\x18\x01 \x01(\x0b\x32\x14.annals.v1.AccessKeyH\x00\x12\x14\n\nrevoke_key\x18\x02 \x01(\tH\x00\x12(\n\x0c\x63reate_grant\x18\x03 \x01(\x0b\x32\x10.annals.v1.GrantH\x00\x12)\n\rreplace_grant\x18\x04 \x01(\x0b\x32\x10.annals.v1.GrantH\x00\x12\x16\n\x0cremove_grant\x18\x05 \x01(\tH\x00\x12;\n\x12revoke_certificate\x18\x06 \x01(\x0b\x32\x1d.annals.v1.RevokedCertificateH\x00\x12\x16\n\x0ctoken_secret\x18\x07 \x01(\x0cH\x00\x12\x1e\n\x14restrict_certificate\x18\x08 \x01(\tH\x00\x12\x33\n\x0erecord_restore\x18\t \x01(\x0b\x32\x19.annals.v1.RestoredBackupH\x00\x12\x34\n\x12merge_name_history\x18\n \x01(\x0b\x32\x16.annals.v1.NameHistoryH\x00\x42\x08\n\x06\x63hange\"a\n\x13UpdateAccessRequest\x12(\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x17.annals.v1.AccessChange\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\x12\x0c\n\x04lift\x18\x03 \x03(\t\"9\n\x14UpdateAccessResponse\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x0f\n\x07\x63hanged\x18\x02 \x03(\x08\"\x13\n\x11ListAccessRequest\";\n\x12ListAccessResponse\x12%\n\x05rules\x18\x01 \x01(\x0b\x32\x16.annals.v1.AccessRules\"\x0f\n\rWhoAmIRequest\"\x8f\x01\n\x0eWhoAmIResponse\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x12\n\ncredential\x18\x02 \x01(\t\x12\x12\n\nexpires_ms\x18\x03 \x01(\x03\x12 \n\x06\x63laims\x18\x04 \x03(\x0b\x32\x10.annals.v1.Claim\x12 \n\x06grants\x18\x05 \x03(\x0b\x32\x10.annals.v1.Grant\"~\n\x12\x43heckAccessRequest\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12 \n\x06\x63laims\x18\x02 \x03(\x0b\x32\x10.annals.v1.Claim\x12\x10\n\x08\x64\x61tabase\x18\x03 \x01(\t\x12\x10\n\x08\x65ntities\x18\x04 \x03(\t\x12\x0f\n\x07tx_data\x18\x05 \x01(\t\"\xc6\x01\n\x13\x43heckAccessResponse\x12#\n\x04role\x18\x01 \x01(\x0e\x32\x15.annals.v1.AccessRole\x12 \n\x06grants\x18\x02 \x03(\x0b\x32\x10.annals.v1.Grant\x12\r\n\x05notes\x18\x03 \x03(\t\x12%\n\x05\x66\x61\x63ts\x18\x04 \x03(\x0b\x32\x16.annals.v1.CheckedFact\x12\x32\n\x0btransaction\x18\x05 \x01(\x0b\x32\x1d.annals.v1.CheckedTransaction\"<\n\x0b\x43heckedFact\x12\x0c\n\x04\x66\x61\x63t\x18\x01 \x01(\t\x12\x0f\n\x07visible\x18\x02 \x01(\x08\x12\x0e\n\x06reason\x18\x03 \x01(\t\"5\n\x12\x43heckedTransaction\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\"}\n\x0f\x46orwardedCaller\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x0e\n\x06key_id\x18\x02 \x01(\t\x12 \n\x06\x63laims\x18\x03 \x03(\x0b\x32\x10.annals.v1.Claim\x12\x12\n\nexpires_ms\x18\x04 \x01(\x03\x12\x11\n\tdatabases\x18\x05 \x03(\t*p\n\nAccessRole\x12\x1b\n\x17\x41\x43\x43\x45SS_ROLE_UNSPECIFIED\x10\x00\x12\x16\n\x12\x41\x43\x43\x45SS_ROLE_READER\x10\x01\x12\x16\n\x12\x41\x43\x43\x45SS_ROLE_WRITER\x10\x02\x12\x15\n\x11\x41\x43\x43\x45SS_ROLE_ADMIN\x10\x03\x32\xb8\x02\n\rAccessService\x12=\n\x06WhoAmI\x12\x18.annals.v1.WhoAmIRequest\x1a\x19.annals.v1.WhoAmIResponse\x12O\n\x0cUpdateAccess\x12\x1e.annals.v1.UpdateAccessRequest\x1a\x1f.annals.v1.UpdateAccessResponse\x12I\n\nListAccess\x12\x1c.annals.v1.ListAccessRequest\x1a\x1d.annals.v1.ListAccessResponse\x12L\n\x0b\x43heckAccess\x12\x1d.annals.v1.CheckAccessRequest\x1a\x1e.annals.v1.CheckAccessResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,8 +32,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'annalsdb._proto.access_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
-  _globals['_ACCESSROLE']._serialized_start=2186
-  _globals['_ACCESSROLE']._serialized_end=2298
+  _globals['_ACCESSROLE']._serialized_start=2587
+  _globals['_ACCESSROLE']._serialized_end=2699
   _globals['_CLAIM']._serialized_start=37
   _globals['_CLAIM']._serialized_end=71
   _globals['_ACCESSKEY']._serialized_start=74
@@ -42,36 +42,40 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GRANT']._serialized_end=440
   _globals['_FORMERDATABASE']._serialized_start=442
   _globals['_FORMERDATABASE']._serialized_end=493
-  _globals['_POLICY']._serialized_start=495
-  _globals['_POLICY']._serialized_end=551
-  _globals['_REVOKEDCERTIFICATE']._serialized_start=553
-  _globals['_REVOKEDCERTIFICATE']._serialized_end=623
-  _globals['_ACCESSRULES']._serialized_start=626
-  _globals['_ACCESSRULES']._serialized_end=889
-  _globals['_ACCESSCHANGE']._serialized_start=892
-  _globals['_ACCESSCHANGE']._serialized_end=1208
-  _globals['_UPDATEACCESSREQUEST']._serialized_start=1210
-  _globals['_UPDATEACCESSREQUEST']._serialized_end=1307
-  _globals['_UPDATEACCESSRESPONSE']._serialized_start=1309
-  _globals['_UPDATEACCESSRESPONSE']._serialized_end=1366
-  _globals['_LISTACCESSREQUEST']._serialized_start=1368
-  _globals['_LISTACCESSREQUEST']._serialized_end=1387
-  _globals['_LISTACCESSRESPONSE']._serialized_start=1389
-  _globals['_LISTACCESSRESPONSE']._serialized_end=1448
-  _globals['_WHOAMIREQUEST']._serialized_start=1450
-  _globals['_WHOAMIREQUEST']._serialized_end=1465
-  _globals['_WHOAMIRESPONSE']._serialized_start=1468
-  _globals['_WHOAMIRESPONSE']._serialized_end=1611
-  _globals['_CHECKACCESSREQUEST']._serialized_start=1613
-  _globals['_CHECKACCESSREQUEST']._serialized_end=1739
-  _globals['_CHECKACCESSRESPONSE']._serialized_start=1742
-  _globals['_CHECKACCESSRESPONSE']._serialized_end=1940
-  _globals['_CHECKEDFACT']._serialized_start=1942
-  _globals['_CHECKEDFACT']._serialized_end=2002
-  _globals['_CHECKEDTRANSACTION']._serialized_start=2004
-  _globals['_CHECKEDTRANSACTION']._serialized_end=2057
-  _globals['_FORWARDEDCALLER']._serialized_start=2059
-  _globals['_FORWARDEDCALLER']._serialized_end=2184
-  _globals['_ACCESSSERVICE']._serialized_start=2301
-  _globals['_ACCESSSERVICE']._serialized_end=2613
+  _globals['_NAMEHISTORY']._serialized_start=495
+  _globals['_NAMEHISTORY']._serialized_end=617
+  _globals['_POLICY']._serialized_start=619
+  _globals['_POLICY']._serialized_end=675
+  _globals['_REVOKEDCERTIFICATE']._serialized_start=677
+  _globals['_REVOKEDCERTIFICATE']._serialized_end=747
+  _globals['_ACCESSRULES']._serialized_start=750
+  _globals['_ACCESSRULES']._serialized_end=1111
+  _globals['_RESTOREDBACKUP']._serialized_start=1113
+  _globals['_RESTOREDBACKUP']._serialized_end=1183
+  _globals['_ACCESSCHANGE']._serialized_start=1186
+  _globals['_ACCESSCHANGE']._serialized_end=1609
+  _globals['_UPDATEACCESSREQUEST']._serialized_start=1611
+  _globals['_UPDATEACCESSREQUEST']._serialized_end=1708
+  _globals['_UPDATEACCESSRESPONSE']._serialized_start=1710
+  _globals['_UPDATEACCESSRESPONSE']._serialized_end=1767
+  _globals['_LISTACCESSREQUEST']._serialized_start=1769
+  _globals['_LISTACCESSREQUEST']._serialized_end=1788
+  _globals['_LISTACCESSRESPONSE']._serialized_start=1790
+  _globals['_LISTACCESSRESPONSE']._serialized_end=1849
+  _globals['_WHOAMIREQUEST']._serialized_start=1851
+  _globals['_WHOAMIREQUEST']._serialized_end=1866
+  _globals['_WHOAMIRESPONSE']._serialized_start=1869
+  _globals['_WHOAMIRESPONSE']._serialized_end=2012
+  _globals['_CHECKACCESSREQUEST']._serialized_start=2014
+  _globals['_CHECKACCESSREQUEST']._serialized_end=2140
+  _globals['_CHECKACCESSRESPONSE']._serialized_start=2143
+  _globals['_CHECKACCESSRESPONSE']._serialized_end=2341
+  _globals['_CHECKEDFACT']._serialized_start=2343
+  _globals['_CHECKEDFACT']._serialized_end=2403
+  _globals['_CHECKEDTRANSACTION']._serialized_start=2405
+  _globals['_CHECKEDTRANSACTION']._serialized_end=2458
+  _globals['_FORWARDEDCALLER']._serialized_start=2460
+  _globals['_FORWARDEDCALLER']._serialized_end=2585
+  _globals['_ACCESSSERVICE']._serialized_start=2702
+  _globals['_ACCESSSERVICE']._serialized_end=3014
 # @@protoc_insertion_point(module_scope)

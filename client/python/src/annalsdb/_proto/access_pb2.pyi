@@ -70,6 +70,22 @@ class FormerDatabase(_message.Message):
     incarnation: bytes
     def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[bytes] = ...) -> None: ...
 
+class NameHistory(_message.Message):
+    __slots__ = ("name", "sources", "incarnations", "deleted_ms", "reused_ms", "creator")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SOURCES_FIELD_NUMBER: _ClassVar[int]
+    INCARNATIONS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_MS_FIELD_NUMBER: _ClassVar[int]
+    REUSED_MS_FIELD_NUMBER: _ClassVar[int]
+    CREATOR_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    sources: _containers.RepeatedScalarFieldContainer[str]
+    incarnations: _containers.RepeatedScalarFieldContainer[bytes]
+    deleted_ms: int
+    reused_ms: int
+    creator: str
+    def __init__(self, name: _Optional[str] = ..., sources: _Optional[_Iterable[str]] = ..., incarnations: _Optional[_Iterable[bytes]] = ..., deleted_ms: _Optional[int] = ..., reused_ms: _Optional[int] = ..., creator: _Optional[str] = ...) -> None: ...
+
 class Policy(_message.Message):
     __slots__ = ("read", "write", "functions")
     READ_FIELD_NUMBER: _ClassVar[int]
@@ -91,7 +107,7 @@ class RevokedCertificate(_message.Message):
     def __init__(self, serial: _Optional[str] = ..., note: _Optional[str] = ..., revoked_ms: _Optional[int] = ...) -> None: ...
 
 class AccessRules(_message.Message):
-    __slots__ = ("revision", "cluster_version", "keys", "grants", "revoked_certificates", "token_secret", "store_owner", "restricted_certificates")
+    __slots__ = ("revision", "cluster_version", "keys", "grants", "revoked_certificates", "token_secret", "store_owner", "restricted_certificates", "restored_from", "name_histories")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
@@ -100,6 +116,8 @@ class AccessRules(_message.Message):
     TOKEN_SECRET_FIELD_NUMBER: _ClassVar[int]
     STORE_OWNER_FIELD_NUMBER: _ClassVar[int]
     RESTRICTED_CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_FROM_FIELD_NUMBER: _ClassVar[int]
+    NAME_HISTORIES_FIELD_NUMBER: _ClassVar[int]
     revision: int
     cluster_version: int
     keys: _containers.RepeatedCompositeFieldContainer[AccessKey]
@@ -108,10 +126,22 @@ class AccessRules(_message.Message):
     token_secret: bytes
     store_owner: bytes
     restricted_certificates: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, revision: _Optional[int] = ..., cluster_version: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[AccessKey, _Mapping]]] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., revoked_certificates: _Optional[_Iterable[_Union[RevokedCertificate, _Mapping]]] = ..., token_secret: _Optional[bytes] = ..., store_owner: _Optional[bytes] = ..., restricted_certificates: _Optional[_Iterable[str]] = ...) -> None: ...
+    restored_from: RestoredBackup
+    name_histories: _containers.RepeatedCompositeFieldContainer[NameHistory]
+    def __init__(self, revision: _Optional[int] = ..., cluster_version: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[AccessKey, _Mapping]]] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., revoked_certificates: _Optional[_Iterable[_Union[RevokedCertificate, _Mapping]]] = ..., token_secret: _Optional[bytes] = ..., store_owner: _Optional[bytes] = ..., restricted_certificates: _Optional[_Iterable[str]] = ..., restored_from: _Optional[_Union[RestoredBackup, _Mapping]] = ..., name_histories: _Optional[_Iterable[_Union[NameHistory, _Mapping]]] = ...) -> None: ...
+
+class RestoredBackup(_message.Message):
+    __slots__ = ("cluster", "as_of_ms", "log_index")
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_MS_FIELD_NUMBER: _ClassVar[int]
+    LOG_INDEX_FIELD_NUMBER: _ClassVar[int]
+    cluster: bytes
+    as_of_ms: int
+    log_index: int
+    def __init__(self, cluster: _Optional[bytes] = ..., as_of_ms: _Optional[int] = ..., log_index: _Optional[int] = ...) -> None: ...
 
 class AccessChange(_message.Message):
-    __slots__ = ("create_key", "revoke_key", "create_grant", "replace_grant", "remove_grant", "revoke_certificate", "token_secret", "restrict_certificate")
+    __slots__ = ("create_key", "revoke_key", "create_grant", "replace_grant", "remove_grant", "revoke_certificate", "token_secret", "restrict_certificate", "record_restore", "merge_name_history")
     CREATE_KEY_FIELD_NUMBER: _ClassVar[int]
     REVOKE_KEY_FIELD_NUMBER: _ClassVar[int]
     CREATE_GRANT_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +150,8 @@ class AccessChange(_message.Message):
     REVOKE_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     TOKEN_SECRET_FIELD_NUMBER: _ClassVar[int]
     RESTRICT_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    RECORD_RESTORE_FIELD_NUMBER: _ClassVar[int]
+    MERGE_NAME_HISTORY_FIELD_NUMBER: _ClassVar[int]
     create_key: AccessKey
     revoke_key: str
     create_grant: Grant
@@ -128,7 +160,9 @@ class AccessChange(_message.Message):
     revoke_certificate: RevokedCertificate
     token_secret: bytes
     restrict_certificate: str
-    def __init__(self, create_key: _Optional[_Union[AccessKey, _Mapping]] = ..., revoke_key: _Optional[str] = ..., create_grant: _Optional[_Union[Grant, _Mapping]] = ..., replace_grant: _Optional[_Union[Grant, _Mapping]] = ..., remove_grant: _Optional[str] = ..., revoke_certificate: _Optional[_Union[RevokedCertificate, _Mapping]] = ..., token_secret: _Optional[bytes] = ..., restrict_certificate: _Optional[str] = ...) -> None: ...
+    record_restore: RestoredBackup
+    merge_name_history: NameHistory
+    def __init__(self, create_key: _Optional[_Union[AccessKey, _Mapping]] = ..., revoke_key: _Optional[str] = ..., create_grant: _Optional[_Union[Grant, _Mapping]] = ..., replace_grant: _Optional[_Union[Grant, _Mapping]] = ..., remove_grant: _Optional[str] = ..., revoke_certificate: _Optional[_Union[RevokedCertificate, _Mapping]] = ..., token_secret: _Optional[bytes] = ..., restrict_certificate: _Optional[str] = ..., record_restore: _Optional[_Union[RestoredBackup, _Mapping]] = ..., merge_name_history: _Optional[_Union[NameHistory, _Mapping]] = ...) -> None: ...
 
 class UpdateAccessRequest(_message.Message):
     __slots__ = ("changes", "timeout_ms", "lift")

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x18\x61nnals/v1/database.proto\x12\tannals.v1\"w\n\x0f\x44\x61tabaseOptions\x12\x38\n\x12schema_flexibility\x18\x01 \x01(\x0e\x32\x1c.annals.v1.SchemaFlexibility\x12\x19\n\x0ckeep_history\x18\x02 \x01(\x08H\x00\x88\x01\x01\x42\x0f\n\r_keep_history\"\x9d\x01\n\x0c\x44\x61tabaseInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12+\n\x07options\x18\x03 \x01(\x0b\x32\x1a.annals.v1.DatabaseOptions\x12\t\n\x01t\x18\x04 \x01(\x04\x12\x0f\n\x07lineage\x18\x05 \x01(\x0c\x12\x11\n\troot_hash\x18\x06 \x01(\x0c\x12\x0e\n\x06root_t\x18\x07 \x01(\x04\"}\n\x15\x43reateDatabaseRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x07options\x18\x02 \x01(\x0b\x32\x1a.annals.v1.DatabaseOptions\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x15\n\rif_not_exists\x18\x04 \x01(\x08\"T\n\x16\x43reateDatabaseResponse\x12)\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x17.annals.v1.DatabaseInfo\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\"9\n\x15\x44\x65leteDatabaseRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\"Z\n\x16\x44\x65leteDatabaseResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12+\n\x07\x64\x65leted\x18\x02 \x01(\x0b\x32\x1a.annals.v1.DeletedDatabase\"l\n\x0f\x44\x65letedDatabase\x12\t\n\x01t\x18\x01 \x01(\x04\x12\x11\n\troot_hash\x18\x02 \x01(\x0c\x12\x0e\n\x06root_t\x18\x03 \x01(\x04\x12\x16\n\x0eretain_seconds\x18\x04 \x01(\x04\x12\x13\n\x0bloss_reason\x18\x05 \x01(\t\"\x16\n\x14ListDatabasesRequest\"C\n\x15ListDatabasesResponse\x12*\n\tdatabases\x18\x01 \x03(\x0b\x32\x17.annals.v1.DatabaseInfo\" \n\x0c\x42\x61sisRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\":\n\rBasisResponse\x12)\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x17.annals.v1.DatabaseInfo\"I\n\x0bSyncRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x0e\n\x01t\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x12\n\ntimeout_ms\x18\x03 \x01(\rB\x04\n\x02_t\"?\n\x0cSyncResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\t\n\x01t\x18\x02 \x01(\x04\x12\x0f\n\x07lineage\x18\x03 \x01(\x0c*r\n\x11SchemaFlexibility\x12\"\n\x1eSCHEMA_FLEXIBILITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18SCHEMA_FLEXIBILITY_WRITE\x10\x01\x12\x1b\n\x17SCHEMA_FLEXIBILITY_READ\x10\x02\x32\x88\x03\n\x0f\x44\x61tabaseService\x12U\n\x0e\x43reateDatabase\x12 .annals.v1.CreateDatabaseRequest\x1a!.annals.v1.CreateDatabaseResponse\x12U\n\x0e\x44\x65leteDatabase\x12 .annals.v1.DeleteDatabaseRequest\x1a!.annals.v1.DeleteDatabaseResponse\x12R\n\rListDatabases\x12\x1f.annals.v1.ListDatabasesRequest\x1a .annals.v1.ListDatabasesResponse\x12:\n\x05\x42\x61sis\x12\x17.annals.v1.BasisRequest\x1a\x18.annals.v1.BasisResponse\x12\x37\n\x04Sync\x12\x16.annals.v1.SyncRequest\x1a\x17.annals.v1.SyncResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x18\x61nnals/v1/database.proto\x12\tannals.v1\"w\n\x0f\x44\x61tabaseOptions\x12\x38\n\x12schema_flexibility\x18\x01 \x01(\x0e\x32\x1c.annals.v1.SchemaFlexibility\x12\x19\n\x0ckeep_history\x18\x02 \x01(\x08H\x00\x88\x01\x01\x42\x0f\n\r_keep_history\"\x9d\x01\n\x0c\x44\x61tabaseInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12+\n\x07options\x18\x03 \x01(\x0b\x32\x1a.annals.v1.DatabaseOptions\x12\t\n\x01t\x18\x04 \x01(\x04\x12\x0f\n\x07lineage\x18\x05 \x01(\x0c\x12\x11\n\troot_hash\x18\x06 \x01(\x0c\x12\x0e\n\x06root_t\x18\x07 \x01(\x04\"}\n\x15\x43reateDatabaseRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x07options\x18\x02 \x01(\x0b\x32\x1a.annals.v1.DatabaseOptions\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x15\n\rif_not_exists\x18\x04 \x01(\x08\"T\n\x16\x43reateDatabaseResponse\x12)\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x17.annals.v1.DatabaseInfo\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\"9\n\x15\x44\x65leteDatabaseRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\"Z\n\x16\x44\x65leteDatabaseResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12+\n\x07\x64\x65leted\x18\x02 \x01(\x0b\x32\x1a.annals.v1.DeletedDatabase\"l\n\x0f\x44\x65letedDatabase\x12\t\n\x01t\x18\x01 \x01(\x04\x12\x11\n\troot_hash\x18\x02 \x01(\x0c\x12\x0e\n\x06root_t\x18\x03 \x01(\x04\x12\x16\n\x0eretain_seconds\x18\x04 \x01(\x04\x12\x13\n\x0bloss_reason\x18\x05 \x01(\t\"\x16\n\x14ListDatabasesRequest\"V\n\x15ListDatabasesResponse\x12*\n\tdatabases\x18\x01 \x03(\x0b\x32\x17.annals.v1.DatabaseInfo\x12\x11\n\tlog_index\x18\x02 \x01(\x04\" \n\x0c\x42\x61sisRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\":\n\rBasisResponse\x12)\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x17.annals.v1.DatabaseInfo\"I\n\x0bSyncRequest\x12\x10\n\x08\x64\x61tabase\x18\x01 \x01(\t\x12\x0e\n\x01t\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x12\n\ntimeout_ms\x18\x03 \x01(\rB\x04\n\x02_t\"?\n\x0cSyncResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\t\n\x01t\x18\x02 \x01(\x04\x12\x0f\n\x07lineage\x18\x03 \x01(\x0c*r\n\x11SchemaFlexibility\x12\"\n\x1eSCHEMA_FLEXIBILITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18SCHEMA_FLEXIBILITY_WRITE\x10\x01\x12\x1b\n\x17SCHEMA_FLEXIBILITY_READ\x10\x02\x32\x88\x03\n\x0f\x44\x61tabaseService\x12U\n\x0e\x43reateDatabase\x12 .annals.v1.CreateDatabaseRequest\x1a!.annals.v1.CreateDatabaseResponse\x12U\n\x0e\x44\x65leteDatabase\x12 .annals.v1.DeleteDatabaseRequest\x1a!.annals.v1.DeleteDatabaseResponse\x12R\n\rListDatabases\x12\x1f.annals.v1.ListDatabasesRequest\x1a .annals.v1.ListDatabasesResponse\x12:\n\x05\x42\x61sis\x12\x17.annals.v1.BasisRequest\x1a\x18.annals.v1.BasisResponse\x12\x37\n\x04Sync\x12\x16.annals.v1.SyncRequest\x1a\x17.annals.v1.SyncResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,8 +32,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'annalsdb._proto.database_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
-  _globals['_SCHEMAFLEXIBILITY']._serialized_start=1121
-  _globals['_SCHEMAFLEXIBILITY']._serialized_end=1235
+  _globals['_SCHEMAFLEXIBILITY']._serialized_start=1140
+  _globals['_SCHEMAFLEXIBILITY']._serialized_end=1254
   _globals['_DATABASEOPTIONS']._serialized_start=39
   _globals['_DATABASEOPTIONS']._serialized_end=158
   _globals['_DATABASEINFO']._serialized_start=161
@@ -51,15 +51,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTDATABASESREQUEST']._serialized_start=794
   _globals['_LISTDATABASESREQUEST']._serialized_end=816
   _globals['_LISTDATABASESRESPONSE']._serialized_start=818
-  _globals['_LISTDATABASESRESPONSE']._serialized_end=885
-  _globals['_BASISREQUEST']._serialized_start=887
-  _globals['_BASISREQUEST']._serialized_end=919
-  _globals['_BASISRESPONSE']._serialized_start=921
-  _globals['_BASISRESPONSE']._serialized_end=979
-  _globals['_SYNCREQUEST']._serialized_start=981
-  _globals['_SYNCREQUEST']._serialized_end=1054
-  _globals['_SYNCRESPONSE']._serialized_start=1056
-  _globals['_SYNCRESPONSE']._serialized_end=1119
-  _globals['_DATABASESERVICE']._serialized_start=1238
-  _globals['_DATABASESERVICE']._serialized_end=1630
+  _globals['_LISTDATABASESRESPONSE']._serialized_end=904
+  _globals['_BASISREQUEST']._serialized_start=906
+  _globals['_BASISREQUEST']._serialized_end=938
+  _globals['_BASISRESPONSE']._serialized_start=940
+  _globals['_BASISRESPONSE']._serialized_end=998
+  _globals['_SYNCREQUEST']._serialized_start=1000
+  _globals['_SYNCREQUEST']._serialized_end=1073
+  _globals['_SYNCRESPONSE']._serialized_start=1075
+  _globals['_SYNCRESPONSE']._serialized_end=1138
+  _globals['_DATABASESERVICE']._serialized_start=1257
+  _globals['_DATABASESERVICE']._serialized_end=1649
 # @@protoc_insertion_point(module_scope)

@@ -97,10 +97,12 @@ class ListDatabasesRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ListDatabasesResponse(_message.Message):
-    __slots__ = ("databases",)
+    __slots__ = ("databases", "log_index")
     DATABASES_FIELD_NUMBER: _ClassVar[int]
+    LOG_INDEX_FIELD_NUMBER: _ClassVar[int]
     databases: _containers.RepeatedCompositeFieldContainer[DatabaseInfo]
-    def __init__(self, databases: _Optional[_Iterable[_Union[DatabaseInfo, _Mapping]]] = ...) -> None: ...
+    log_index: int
+    def __init__(self, databases: _Optional[_Iterable[_Union[DatabaseInfo, _Mapping]]] = ..., log_index: _Optional[int] = ...) -> None: ...
 
 class BasisRequest(_message.Message):
     __slots__ = ("database",)

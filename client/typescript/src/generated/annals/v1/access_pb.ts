@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/access.proto.
  */
 export const file_annals_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("ChZhbm5hbHMvdjEvYWNjZXNzLnByb3RvEglhbm5hbHMudjEiIgoFQ2xhaW0SDAoEbmFtZRgBIAEoCRILCgNlZG4YAiABKAkikgEKCUFjY2Vzc0tleRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgJEg4KBnNoYTI1NhgDIAEoDBIRCglwcmluY2lwYWwYBCABKAkSEgoKY3JlYXRlZF9tcxgFIAEoAxISCgpleHBpcmVzX21zGAYgASgDEiAKBmNsYWltcxgHIAMoCzIQLmFubmFscy52MS5DbGFpbSLZAQoFR3JhbnQSDAoEbmFtZRgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSHgoEd2hlbhgDIAMoCzIQLmFubmFscy52MS5DbGFpbRIjCgRyb2xlGAQgASgOMhUuYW5uYWxzLnYxLkFjY2Vzc1JvbGUSEQoJZGF0YWJhc2VzGAUgAygJEiEKBnBvbGljeRgGIAEoCzIRLmFubmFscy52MS5Qb2xpY3kSNAoRZGVsZXRlZF9kYXRhYmFzZXMYByADKAsyGS5hbm5hbHMudjEuRm9ybWVyRGF0YWJhc2UiMwoORm9ybWVyRGF0YWJhc2USDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDCI4CgZQb2xpY3kSDAoEcmVhZBgBIAEoCRINCgV3cml0ZRgCIAEoCRIRCglmdW5jdGlvbnMYAyADKAkiRgoSUmV2b2tlZENlcnRpZmljYXRlEg4KBnNlcmlhbBgBIAEoCRIMCgRub3RlGAIgASgJEhIKCnJldm9rZWRfbXMYAyABKAMihwIKC0FjY2Vzc1J1bGVzEhAKCHJldmlzaW9uGAEgASgEEhcKD2NsdXN0ZXJfdmVyc2lvbhgCIAEoDRIiCgRrZXlzGAMgAygLMhQuYW5uYWxzLnYxLkFjY2Vzc0tleRIgCgZncmFudHMYBCADKAsyEC5hbm5hbHMudjEuR3JhbnQSOwoUcmV2b2tlZF9jZXJ0aWZpY2F0ZXMYBSADKAsyHS5hbm5hbHMudjEuUmV2b2tlZENlcnRpZmljYXRlEhQKDHRva2VuX3NlY3JldBgGIAEoDBITCgtzdG9yZV9vd25lchgHIAEoDBIfChdyZXN0cmljdGVkX2NlcnRpZmljYXRlcxgIIAMoCSK8AgoMQWNjZXNzQ2hhbmdlEioKCmNyZWF0ZV9rZXkYASABKAsyFC5hbm5hbHMudjEuQWNjZXNzS2V5SAASFAoKcmV2b2tlX2tleRgCIAEoCUgAEigKDGNyZWF0ZV9ncmFudBgDIAEoCzIQLmFubmFscy52MS5HcmFudEgAEikKDXJlcGxhY2VfZ3JhbnQYBCABKAsyEC5hbm5hbHMudjEuR3JhbnRIABIWCgxyZW1vdmVfZ3JhbnQYBSABKAlIABI7ChJyZXZva2VfY2VydGlmaWNhdGUYBiABKAsyHS5hbm5hbHMudjEuUmV2b2tlZENlcnRpZmljYXRlSAASFgoMdG9rZW5fc2VjcmV0GAcgASgMSAASHgoUcmVzdHJpY3RfY2VydGlmaWNhdGUYCCABKAlIAEIICgZjaGFuZ2UiYQoTVXBkYXRlQWNjZXNzUmVxdWVzdBIoCgdjaGFuZ2VzGAEgAygLMhcuYW5uYWxzLnYxLkFjY2Vzc0NoYW5nZRISCgp0aW1lb3V0X21zGAIgASgNEgwKBGxpZnQYAyADKAkiOQoUVXBkYXRlQWNjZXNzUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHY2hhbmdlZBgCIAMoCCITChFMaXN0QWNjZXNzUmVxdWVzdCI7ChJMaXN0QWNjZXNzUmVzcG9uc2USJQoFcnVsZXMYASABKAsyFi5hbm5hbHMudjEuQWNjZXNzUnVsZXMiDwoNV2hvQW1JUmVxdWVzdCKPAQoOV2hvQW1JUmVzcG9uc2USEQoJcHJpbmNpcGFsGAEgASgJEhIKCmNyZWRlbnRpYWwYAiABKAkSEgoKZXhwaXJlc19tcxgDIAEoAxIgCgZjbGFpbXMYBCADKAsyEC5hbm5hbHMudjEuQ2xhaW0SIAoGZ3JhbnRzGAUgAygLMhAuYW5uYWxzLnYxLkdyYW50In4KEkNoZWNrQWNjZXNzUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSIAoGY2xhaW1zGAIgAygLMhAuYW5uYWxzLnYxLkNsYWltEhAKCGRhdGFiYXNlGAMgASgJEhAKCGVudGl0aWVzGAQgAygJEg8KB3R4X2RhdGEYBSABKAkixgEKE0NoZWNrQWNjZXNzUmVzcG9uc2USIwoEcm9sZRgBIAEoDjIVLmFubmFscy52MS5BY2Nlc3NSb2xlEiAKBmdyYW50cxgCIAMoCzIQLmFubmFscy52MS5HcmFudBINCgVub3RlcxgDIAMoCRIlCgVmYWN0cxgEIAMoCzIWLmFubmFscy52MS5DaGVja2VkRmFjdBIyCgt0cmFuc2FjdGlvbhgFIAEoCzIdLmFubmFscy52MS5DaGVja2VkVHJhbnNhY3Rpb24iPAoLQ2hlY2tlZEZhY3QSDAoEZmFjdBgBIAEoCRIPCgd2aXNpYmxlGAIgASgIEg4KBnJlYXNvbhgDIAEoCSI1ChJDaGVja2VkVHJhbnNhY3Rpb24SDwoHYWxsb3dlZBgBIAEoCBIOCgZyZWFzb24YAiABKAkifQoPRm9yd2FyZGVkQ2FsbGVyEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZrZXlfaWQYAiABKAkSIAoGY2xhaW1zGAMgAygLMhAuYW5uYWxzLnYxLkNsYWltEhIKCmV4cGlyZXNfbXMYBCABKAMSEQoJZGF0YWJhc2VzGAUgAygJKnAKCkFjY2Vzc1JvbGUSGwoXQUNDRVNTX1JPTEVfVU5TUEVDSUZJRUQQABIWChJBQ0NFU1NfUk9MRV9SRUFERVIQARIWChJBQ0NFU1NfUk9MRV9XUklURVIQAhIVChFBQ0NFU1NfUk9MRV9BRE1JThADMrgCCg1BY2Nlc3NTZXJ2aWNlEj0KBldob0FtSRIYLmFubmFscy52MS5XaG9BbUlSZXF1ZXN0GhkuYW5uYWxzLnYxLldob0FtSVJlc3BvbnNlEk8KDFVwZGF0ZUFjY2VzcxIeLmFubmFscy52MS5VcGRhdGVBY2Nlc3NSZXF1ZXN0Gh8uYW5uYWxzLnYxLlVwZGF0ZUFjY2Vzc1Jlc3BvbnNlEkkKCkxpc3RBY2Nlc3MSHC5hbm5hbHMudjEuTGlzdEFjY2Vzc1JlcXVlc3QaHS5hbm5hbHMudjEuTGlzdEFjY2Vzc1Jlc3BvbnNlEkwKC0NoZWNrQWNjZXNzEh0uYW5uYWxzLnYxLkNoZWNrQWNjZXNzUmVxdWVzdBoeLmFubmFscy52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw");
+  fileDesc("ChZhbm5hbHMvdjEvYWNjZXNzLnByb3RvEglhbm5hbHMudjEiIgoFQ2xhaW0SDAoEbmFtZRgBIAEoCRILCgNlZG4YAiABKAkikgEKCUFjY2Vzc0tleRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgJEg4KBnNoYTI1NhgDIAEoDBIRCglwcmluY2lwYWwYBCABKAkSEgoKY3JlYXRlZF9tcxgFIAEoAxISCgpleHBpcmVzX21zGAYgASgDEiAKBmNsYWltcxgHIAMoCzIQLmFubmFscy52MS5DbGFpbSLZAQoFR3JhbnQSDAoEbmFtZRgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSHgoEd2hlbhgDIAMoCzIQLmFubmFscy52MS5DbGFpbRIjCgRyb2xlGAQgASgOMhUuYW5uYWxzLnYxLkFjY2Vzc1JvbGUSEQoJZGF0YWJhc2VzGAUgAygJEiEKBnBvbGljeRgGIAEoCzIRLmFubmFscy52MS5Qb2xpY3kSNAoRZGVsZXRlZF9kYXRhYmFzZXMYByADKAsyGS5hbm5hbHMudjEuRm9ybWVyRGF0YWJhc2UiMwoORm9ybWVyRGF0YWJhc2USDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDCJ6CgtOYW1lSGlzdG9yeRIMCgRuYW1lGAEgASgJEg8KB3NvdXJjZXMYAiADKAkSFAoMaW5jYXJuYXRpb25zGAMgAygMEhIKCmRlbGV0ZWRfbXMYBCABKAMSEQoJcmV1c2VkX21zGAUgASgDEg8KB2NyZWF0b3IYBiABKAkiOAoGUG9saWN5EgwKBHJlYWQYASABKAkSDQoFd3JpdGUYAiABKAkSEQoJZnVuY3Rpb25zGAMgAygJIkYKElJldm9rZWRDZXJ0aWZpY2F0ZRIOCgZzZXJpYWwYASABKAkSDAoEbm90ZRgCIAEoCRISCgpyZXZva2VkX21zGAMgASgDIukCCgtBY2Nlc3NSdWxlcxIQCghyZXZpc2lvbhgBIAEoBBIXCg9jbHVzdGVyX3ZlcnNpb24YAiABKA0SIgoEa2V5cxgDIAMoCzIULmFubmFscy52MS5BY2Nlc3NLZXkSIAoGZ3JhbnRzGAQgAygLMhAuYW5uYWxzLnYxLkdyYW50EjsKFHJldm9rZWRfY2VydGlmaWNhdGVzGAUgAygLMh0uYW5uYWxzLnYxLlJldm9rZWRDZXJ0aWZpY2F0ZRIUCgx0b2tlbl9zZWNyZXQYBiABKAwSEwoLc3RvcmVfb3duZXIYByABKAwSHwoXcmVzdHJpY3RlZF9jZXJ0aWZpY2F0ZXMYCCADKAkSMAoNcmVzdG9yZWRfZnJvbRgJIAEoCzIZLmFubmFscy52MS5SZXN0b3JlZEJhY2t1cBIuCg5uYW1lX2hpc3RvcmllcxgKIAMoCzIWLmFubmFscy52MS5OYW1lSGlzdG9yeSJGCg5SZXN0b3JlZEJhY2t1cBIPCgdjbHVzdGVyGAEgASgMEhAKCGFzX29mX21zGAIgASgDEhEKCWxvZ19pbmRleBgDIAEoBCKnAwoMQWNjZXNzQ2hhbmdlEioKCmNyZWF0ZV9rZXkYASABKAsyFC5hbm5hbHMudjEuQWNjZXNzS2V5SAASFAoKcmV2b2tlX2tleRgCIAEoCUgAEigKDGNyZWF0ZV9ncmFudBgDIAEoCzIQLmFubmFscy52MS5HcmFudEgAEikKDXJlcGxhY2VfZ3JhbnQYBCABKAsyEC5hbm5hbHMudjEuR3JhbnRIABIWCgxyZW1vdmVfZ3JhbnQYBSABKAlIABI7ChJyZXZva2VfY2VydGlmaWNhdGUYBiABKAsyHS5hbm5hbHMudjEuUmV2b2tlZENlcnRpZmljYXRlSAASFgoMdG9rZW5fc2VjcmV0GAcgASgMSAASHgoUcmVzdHJpY3RfY2VydGlmaWNhdGUYCCABKAlIABIzCg5yZWNvcmRfcmVzdG9yZRgJIAEoCzIZLmFubmFscy52MS5SZXN0b3JlZEJhY2t1cEgAEjQKEm1lcmdlX25hbWVfaGlzdG9yeRgKIAEoCzIWLmFubmFscy52MS5OYW1lSGlzdG9yeUgAQggKBmNoYW5nZSJhChNVcGRhdGVBY2Nlc3NSZXF1ZXN0EigKB2NoYW5nZXMYASADKAsyFy5hbm5hbHMudjEuQWNjZXNzQ2hhbmdlEhIKCnRpbWVvdXRfbXMYAiABKA0SDAoEbGlmdBgDIAMoCSI5ChRVcGRhdGVBY2Nlc3NSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIPCgdjaGFuZ2VkGAIgAygIIhMKEUxpc3RBY2Nlc3NSZXF1ZXN0IjsKEkxpc3RBY2Nlc3NSZXNwb25zZRIlCgVydWxlcxgBIAEoCzIWLmFubmFscy52MS5BY2Nlc3NSdWxlcyIPCg1XaG9BbUlSZXF1ZXN0Io8BCg5XaG9BbUlSZXNwb25zZRIRCglwcmluY2lwYWwYASABKAkSEgoKY3JlZGVudGlhbBgCIAEoCRISCgpleHBpcmVzX21zGAMgASgDEiAKBmNsYWltcxgEIAMoCzIQLmFubmFscy52MS5DbGFpbRIgCgZncmFudHMYBSADKAsyEC5hbm5hbHMudjEuR3JhbnQifgoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIgCgZjbGFpbXMYAiADKAsyEC5hbm5hbHMudjEuQ2xhaW0SEAoIZGF0YWJhc2UYAyABKAkSEAoIZW50aXRpZXMYBCADKAkSDwoHdHhfZGF0YRgFIAEoCSLGAQoTQ2hlY2tBY2Nlc3NSZXNwb25zZRIjCgRyb2xlGAEgASgOMhUuYW5uYWxzLnYxLkFjY2Vzc1JvbGUSIAoGZ3JhbnRzGAIgAygLMhAuYW5uYWxzLnYxLkdyYW50Eg0KBW5vdGVzGAMgAygJEiUKBWZhY3RzGAQgAygLMhYuYW5uYWxzLnYxLkNoZWNrZWRGYWN0EjIKC3RyYW5zYWN0aW9uGAUgASgLMh0uYW5uYWxzLnYxLkNoZWNrZWRUcmFuc2FjdGlvbiI8CgtDaGVja2VkRmFjdBIMCgRmYWN0GAEgASgJEg8KB3Zpc2libGUYAiABKAgSDgoGcmVhc29uGAMgASgJIjUKEkNoZWNrZWRUcmFuc2FjdGlvbhIPCgdhbGxvd2VkGAEgASgIEg4KBnJlYXNvbhgCIAEoCSJ9Cg9Gb3J3YXJkZWRDYWxsZXISEQoJcHJpbmNpcGFsGAEgASgJEg4KBmtleV9pZBgCIAEoCRIgCgZjbGFpbXMYAyADKAsyEC5hbm5hbHMudjEuQ2xhaW0SEgoKZXhwaXJlc19tcxgEIAEoAxIRCglkYXRhYmFzZXMYBSADKAkqcAoKQWNjZXNzUm9sZRIbChdBQ0NFU1NfUk9MRV9VTlNQRUNJRklFRBAAEhYKEkFDQ0VTU19ST0xFX1JFQURFUhABEhYKEkFDQ0VTU19ST0xFX1dSSVRFUhACEhUKEUFDQ0VTU19ST0xFX0FETUlOEAMyuAIKDUFjY2Vzc1NlcnZpY2USPQoGV2hvQW1JEhguYW5uYWxzLnYxLldob0FtSVJlcXVlc3QaGS5hbm5hbHMudjEuV2hvQW1JUmVzcG9uc2USTwoMVXBkYXRlQWNjZXNzEh4uYW5uYWxzLnYxLlVwZGF0ZUFjY2Vzc1JlcXVlc3QaHy5hbm5hbHMudjEuVXBkYXRlQWNjZXNzUmVzcG9uc2USSQoKTGlzdEFjY2VzcxIcLmFubmFscy52MS5MaXN0QWNjZXNzUmVxdWVzdBodLmFubmFscy52MS5MaXN0QWNjZXNzUmVzcG9uc2USTAoLQ2hlY2tBY2Nlc3MSHS5hbm5hbHMudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0Gh4uYW5uYWxzLnYxLkNoZWNrQWNjZXNzUmVzcG9uc2VCIQoJYW5uYWxzLnYxUAFaEmFubmFscy92MTthbm5hbHN2MWIGcHJvdG8z");
 
 /**
  * A fact about a principal: a claim of its JWT, or one that is stored with its key.
@@ -194,6 +194,62 @@ export const FormerDatabaseSchema: GenMessage<FormerDatabase> = /*@__PURE__*/
   messageDesc(file_annals_v1_access, 3);
 
 /**
+ * What a cluster remembers about the databases that have had one name, from cluster version 6 on.
+ *
+ * @generated from message annals.v1.NameHistory
+ */
+export type NameHistory = Message<"annals.v1.NameHistory"> & {
+  /**
+   * The name. `*` stands for the deleted databases whose own histories have been discarded.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The databases that the latest one was copied from, directly or through other copies. `*` stands for unknown ones.
+   *
+   * @generated from field: repeated string sources = 2;
+   */
+  sources: string[];
+
+  /**
+   * The incarnations of the latest one (16 bytes each). It has several if it was restored under its own name.
+   *
+   * @generated from field: repeated bytes incarnations = 3;
+   */
+  incarnations: Uint8Array[];
+
+  /**
+   * When the latest one was deleted, in milliseconds since 1970, or 0 if it was not.
+   *
+   * @generated from field: int64 deleted_ms = 4;
+   */
+  deletedMs: bigint;
+
+  /**
+   * When the one before it was deleted, or 0. The name gives no rights in a certificate that was issued earlier.
+   *
+   * @generated from field: int64 reused_ms = 5;
+   */
+  reusedMs: bigint;
+
+  /**
+   * The principal `cert:NAME` that created the latest one, if `reused_ms` must not apply to it.
+   *
+   * @generated from field: string creator = 6;
+   */
+  creator: string;
+};
+
+/**
+ * Describes the message annals.v1.NameHistory.
+ * Use `create(NameHistorySchema)` to create a new message.
+ */
+export const NameHistorySchema: GenMessage<NameHistory> = /*@__PURE__*/
+  messageDesc(file_annals_v1_access, 4);
+
+/**
  * A row-level policy. Its predicates are calls of stored functions, as EDN text, such as `(doc/read? ?e ?claim/sub)`.
  *
  * @generated from message annals.v1.Policy
@@ -226,7 +282,7 @@ export type Policy = Message<"annals.v1.Policy"> & {
  * Use `create(PolicySchema)` to create a new message.
  */
 export const PolicySchema: GenMessage<Policy> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 4);
+  messageDesc(file_annals_v1_access, 5);
 
 /**
  * A client certificate that is no longer accepted.
@@ -261,7 +317,7 @@ export type RevokedCertificate = Message<"annals.v1.RevokedCertificate"> & {
  * Use `create(RevokedCertificateSchema)` to create a new message.
  */
 export const RevokedCertificateSchema: GenMessage<RevokedCertificate> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 5);
+  messageDesc(file_annals_v1_access, 6);
 
 /**
  * The access rules of a cluster, which the transactors replicate and send to the peers.
@@ -326,6 +382,20 @@ export type AccessRules = Message<"annals.v1.AccessRules"> & {
    * @generated from field: repeated string restricted_certificates = 8;
    */
   restrictedCertificates: string[];
+
+  /**
+   * The backup that was last restored here in full, if any. An export does not have it.
+   *
+   * @generated from field: annals.v1.RestoredBackup restored_from = 9;
+   */
+  restoredFrom?: RestoredBackup | undefined;
+
+  /**
+   * The names of copies and of deleted databases, and those that were reused. Sorted by name.
+   *
+   * @generated from field: repeated annals.v1.NameHistory name_histories = 10;
+   */
+  nameHistories: NameHistory[];
 };
 
 /**
@@ -333,7 +403,42 @@ export type AccessRules = Message<"annals.v1.AccessRules"> & {
  * Use `create(AccessRulesSchema)` to create a new message.
  */
 export const AccessRulesSchema: GenMessage<AccessRules> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 6);
+  messageDesc(file_annals_v1_access, 7);
+
+/**
+ * A backup of all databases that a cluster was restored from. The cluster may continue it.
+ *
+ * @generated from message annals.v1.RestoredBackup
+ */
+export type RestoredBackup = Message<"annals.v1.RestoredBackup"> & {
+  /**
+   * The `store_owner` of the cluster that was backed up, or empty if the backup does not record it.
+   *
+   * @generated from field: bytes cluster = 1;
+   */
+  cluster: Uint8Array;
+
+  /**
+   * When that cluster had these databases, in milliseconds since 1970, or 0 if that is unknown.
+   *
+   * @generated from field: int64 as_of_ms = 2;
+   */
+  asOfMs: bigint;
+
+  /**
+   * The log index that it had applied then, or 0 if that is unknown.
+   *
+   * @generated from field: uint64 log_index = 3;
+   */
+  logIndex: bigint;
+};
+
+/**
+ * Describes the message annals.v1.RestoredBackup.
+ * Use `create(RestoredBackupSchema)` to create a new message.
+ */
+export const RestoredBackupSchema: GenMessage<RestoredBackup> = /*@__PURE__*/
+  messageDesc(file_annals_v1_access, 8);
 
 /**
  * One change of the access rules.
@@ -406,6 +511,22 @@ export type AccessChange = Message<"annals.v1.AccessChange"> & {
      */
     value: string;
     case: "restrictCertificate";
+  } | {
+    /**
+     * Sets `AccessRules.restored_from`. Needs cluster version 6.
+     *
+     * @generated from field: annals.v1.RestoredBackup record_restore = 9;
+     */
+    value: RestoredBackup;
+    case: "recordRestore";
+  } | {
+    /**
+     * Merges a history into that of the same name, which never gives more access. Needs cluster version 6.
+     *
+     * @generated from field: annals.v1.NameHistory merge_name_history = 10;
+     */
+    value: NameHistory;
+    case: "mergeNameHistory";
   } | { case: undefined; value?: undefined };
 };
 
@@ -414,7 +535,7 @@ export type AccessChange = Message<"annals.v1.AccessChange"> & {
  * Use `create(AccessChangeSchema)` to create a new message.
  */
 export const AccessChangeSchema: GenMessage<AccessChange> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 7);
+  messageDesc(file_annals_v1_access, 9);
 
 /**
  * @generated from message annals.v1.UpdateAccessRequest
@@ -445,7 +566,7 @@ export type UpdateAccessRequest = Message<"annals.v1.UpdateAccessRequest"> & {
  * Use `create(UpdateAccessRequestSchema)` to create a new message.
  */
 export const UpdateAccessRequestSchema: GenMessage<UpdateAccessRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 8);
+  messageDesc(file_annals_v1_access, 10);
 
 /**
  * @generated from message annals.v1.UpdateAccessResponse
@@ -471,7 +592,7 @@ export type UpdateAccessResponse = Message<"annals.v1.UpdateAccessResponse"> & {
  * Use `create(UpdateAccessResponseSchema)` to create a new message.
  */
 export const UpdateAccessResponseSchema: GenMessage<UpdateAccessResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 9);
+  messageDesc(file_annals_v1_access, 11);
 
 /**
  * @generated from message annals.v1.ListAccessRequest
@@ -484,7 +605,7 @@ export type ListAccessRequest = Message<"annals.v1.ListAccessRequest"> & {
  * Use `create(ListAccessRequestSchema)` to create a new message.
  */
 export const ListAccessRequestSchema: GenMessage<ListAccessRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 10);
+  messageDesc(file_annals_v1_access, 12);
 
 /**
  * @generated from message annals.v1.ListAccessResponse
@@ -503,7 +624,7 @@ export type ListAccessResponse = Message<"annals.v1.ListAccessResponse"> & {
  * Use `create(ListAccessResponseSchema)` to create a new message.
  */
 export const ListAccessResponseSchema: GenMessage<ListAccessResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 11);
+  messageDesc(file_annals_v1_access, 13);
 
 /**
  * @generated from message annals.v1.WhoAmIRequest
@@ -516,7 +637,7 @@ export type WhoAmIRequest = Message<"annals.v1.WhoAmIRequest"> & {
  * Use `create(WhoAmIRequestSchema)` to create a new message.
  */
 export const WhoAmIRequestSchema: GenMessage<WhoAmIRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 12);
+  messageDesc(file_annals_v1_access, 14);
 
 /**
  * @generated from message annals.v1.WhoAmIResponse
@@ -561,7 +682,7 @@ export type WhoAmIResponse = Message<"annals.v1.WhoAmIResponse"> & {
  * Use `create(WhoAmIResponseSchema)` to create a new message.
  */
 export const WhoAmIResponseSchema: GenMessage<WhoAmIResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 13);
+  messageDesc(file_annals_v1_access, 15);
 
 /**
  * @generated from message annals.v1.CheckAccessRequest
@@ -608,7 +729,7 @@ export type CheckAccessRequest = Message<"annals.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 14);
+  messageDesc(file_annals_v1_access, 16);
 
 /**
  * @generated from message annals.v1.CheckAccessResponse
@@ -655,7 +776,7 @@ export type CheckAccessResponse = Message<"annals.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 15);
+  messageDesc(file_annals_v1_access, 17);
 
 /**
  * Whether a principal can read one fact.
@@ -688,7 +809,7 @@ export type CheckedFact = Message<"annals.v1.CheckedFact"> & {
  * Use `create(CheckedFactSchema)` to create a new message.
  */
 export const CheckedFactSchema: GenMessage<CheckedFact> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 16);
+  messageDesc(file_annals_v1_access, 18);
 
 /**
  * Whether a principal could commit a transaction.
@@ -714,7 +835,7 @@ export type CheckedTransaction = Message<"annals.v1.CheckedTransaction"> & {
  * Use `create(CheckedTransactionSchema)` to create a new message.
  */
 export const CheckedTransactionSchema: GenMessage<CheckedTransaction> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 17);
+  messageDesc(file_annals_v1_access, 19);
 
 /**
  * A caller without a certificate, as a node describes it when it forwards a request. The receiver looks up its grants.
@@ -763,7 +884,7 @@ export type ForwardedCaller = Message<"annals.v1.ForwardedCaller"> & {
  * Use `create(ForwardedCallerSchema)` to create a new message.
  */
 export const ForwardedCallerSchema: GenMessage<ForwardedCaller> = /*@__PURE__*/
-  messageDesc(file_annals_v1_access, 18);
+  messageDesc(file_annals_v1_access, 20);
 
 /**
  * What a grant permits. Each role includes those before it.
