@@ -177,7 +177,7 @@ fn a_discarded_deletion_still_makes_its_name_a_reused_one() {
         let (name, deleted_ms) = (format!("db-{n}"), i64::try_from(n).unwrap());
         v1::NameHistory { name, deleted_ms, ..Default::default() }
     };
-    let mut rules = rig.rules();
+    let mut rules = Arc::new(rig.rules());
     for n in 1..=histories::MAX_DELETIONS {
         Arc::make_mut(&mut rules).merge_history(&deleted(n), &mut Undo::new());
     }
