@@ -11,7 +11,7 @@
 //! ([`declarations`]), and the former names of an export are restored ([`aliases`]).
 //!
 //! A file is imported once, or repeatedly if that cannot create duplicates ([`runs`]). An [`earlier`] run counts only as
-//! far as the database still has its entities ([`presence`]).
+//! far as the database still has its entities ([`presence`]). After an [`undo`], their ids need a [`revival`].
 //!
 //! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
 //! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
@@ -42,6 +42,7 @@ pub mod prepare;
 pub mod presence;
 pub mod rejections;
 pub mod rejects_file;
+pub mod revival;
 pub mod runs;
 pub mod schema_records;
 pub mod send;
@@ -49,5 +50,6 @@ pub mod send;
 pub mod sql;
 pub mod stages;
 pub mod survey;
+pub mod undo;
 pub mod unpack;
 pub mod vectors;

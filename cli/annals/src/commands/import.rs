@@ -17,6 +17,7 @@ use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;
 use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
+use crate::export::reader::Reader;
 use crate::export::schema;
 use crate::failure::prefixed;
 use crate::import::columns::Unmatched;
@@ -34,8 +35,9 @@ use crate::import::runs::Selection;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage, UNKNOWN_ID};
 use crate::import::survey::Survey;
+use crate::import::undo::UndoRanges;
 use crate::import::vectors::Vectors;
-use crate::import::{aliases, dated, location, namespace, runs, sql};
+use crate::import::{aliases, dated, location, namespace, revival, runs, sql};
 use crate::interrupt::on_interrupt;
 use crate::output::progress::Progress;
 use crate::output::{confirm, line, note};
@@ -98,6 +100,9 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             true => Selection::default(),
             false => runs::select(client, arguments, &mut file).await.map_err(resumable)?,
         };
+        if !arguments.dry_run {
+            revival::select(client, arguments, &mut file).await.map_err(resumable)?;
+        }
         total.missing += selection.earlier.missing;
         total.is_unverified |= selection.earlier.is_unverified;
         total.incomplete.extend(runs::partly_undone(arguments, &file, &selection.earlier));
@@ -115,6 +120,7 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
     }
     index(client, target, &arguments.database, total.tally.datoms + total.dated_datoms).await;
     if !arguments.dry_run && total.has_records {
+        note_undo(client, target, &arguments.database, &mut total.tally).await?;
         line(summary(&total, started.elapsed()))?;
     }
     if let Some(last) = total.incomplete.pop() {
@@ -122,6 +128,23 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
         return Err(last.into());
     }
     Ok(ExitCode::from(if total.bad == 0 { 0 } else { Kind::Incorrect.exit_code() }))
+}
+
+/// Prints the command that reverts the records, if any were written.
+async fn note_undo(
+    client: &Client,
+    target: &[(&str, String)],
+    database: &str,
+    tally: &mut Tally,
+) -> Result<(), Error> {
+    if tally.created + tally.updated + tally.merged == 0 || tally.datoms == 0 {
+        return Ok(());
+    }
+    tally.transactions.sort_unstable();
+    tally.transactions.dedup();
+    let ranges = UndoRanges::of(&Reader::latest(client, database), &tally.transactions).await?;
+    note(format_args!("to undo this import: {}", ranges.command(target, database)));
+    Ok(())
 }
 
 /// Indexes a database of a standalone store that has received many datoms.

@@ -4,17 +4,19 @@
 use std::collections::HashMap;
 
 use annals_client::{Client, Edn};
-use annals_edn::{Error, Keyword, Kind};
+use annals_edn::{Code, Error, Keyword, Kind};
 
 use super::file::ImportFile;
 use super::runs;
 use super::send::is_about_the_data;
 use super::stages::KeyMembers;
-use crate::export::constraints::{self, ALWAYS, CONSTRAINTS};
+use crate::export::constraints::{self, ALWAYS, CHECKED, CONSTRAINTS};
 use crate::export::idents::{Idents, Scope};
 use crate::export::reader::Reader;
 use crate::export::schema;
 use crate::output::note;
+use crate::schema::backfill;
+use crate::schema::definition::{Definition, MEMBERS, Shape};
 
 /// The size from which further declarations are left to the next transaction.
 const MAX_TRANSACTION_BYTES: usize = 512 << 10;
@@ -52,7 +54,11 @@ impl<'a> Declarer<'a> {
             .into_iter()
             .partition(|(_, form)| differences(form, &installed).is_empty());
         satisfied.iter().for_each(|(at, _)| _ = file.schema.changes.remove(at));
-        self.declare(required).await?;
+        let (keys, attributes): (Vec<_>, Vec<_>) = required.iter().partition(|form| is_key(file, form));
+        self.declare(attributes).await?;
+        for key in keys {
+            self.declare_key(key).await?;
+        }
         if is_first {
             match self.declare(missing.iter().map(|(_, form)| form)).await {
                 Ok(()) => missing.iter().for_each(|(at, _)| _ = file.schema.changes.remove(at)),
@@ -96,6 +102,26 @@ impl<'a> Declarer<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Declares the composite of the key columns, of which one is new. Existing entities therefore have only a part of a
+    /// key. They get their tuples, unless that part repeats, as in the rows of an order that had no line numbers.
+    async fn declare_key(&mut self, form: &Edn) -> Result<(), Error> {
+        let (Some(ident), Some(members)) = (ident(form), form.get(MEMBERS)) else { return Ok(()) };
+        match self.declare([form]).await {
+            Err(error) if error.code() == Code::InvalidAlterAttribute => {}
+            declared => return declared,
+        }
+        self.transact(&format!("{form}{CHECKED}")).await?;
+        let mut composite = Definition::new(ident.clone());
+        composite.set((MEMBERS, Shape::Slots), members);
+        match backfill::run(self.reader.client, self.reader.database, &composite, |_| ()).await {
+            Err(error) if error.code() == Code::UniqueConflict => {
+                note(format_args!("existing entities share a part of the key, so some have no {ident}"));
+                Ok(())
+            }
+            filled => filled,
+        }
     }
 
     async fn transact(&mut self, forms: &str) -> Result<(), Error> {
@@ -175,6 +201,11 @@ pub async fn has_values(reader: &Reader<'_>, attribute: &Keyword) -> Result<bool
         Err(error) if error.kind() == Kind::Incorrect => Ok(false),
         rows => Ok(!rows?.is_empty()),
     }
+}
+
+/// Whether `form` declares the composite of the key columns of `file`.
+fn is_key(file: &ImportFile, form: &Edn) -> bool {
+    file.plan().and_then(|plan| plan.composite_key()).is_some_and(|key| ident(form) == Some(key))
 }
 
 fn ident(form: &Edn) -> Option<&Keyword> {

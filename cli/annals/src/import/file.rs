@@ -63,6 +63,8 @@ pub struct ImportFile {
     pub key_members: KeyMembers,
     /// The attributes whose lists in EDN records are vectors, once they are known.
     pub vectors: Vectors,
+    /// The ids of its records that this run may use although their entities are deleted.
+    pub revived: HashSet<i64>,
     /// The digest of its bytes, and of the columns that its directories add.
     content: [u8; 32],
     /// The digest of its bytes and of the options that interpret them.
@@ -102,6 +104,7 @@ impl ImportFile {
             linked_keys: HashSet::new(),
             key_members: KeyMembers::default(),
             vectors: Vectors::default(),
+            revived: HashSet::new(),
             content,
             digest: content,
         })

@@ -10,6 +10,7 @@ use super::file::ImportFile;
 use super::path::Loaded;
 use super::plan::Batch;
 use super::rejections::Rejections;
+use super::runs;
 use super::send::{Sender, Tally};
 use super::stages::Stage;
 
@@ -31,6 +32,7 @@ pub async fn send_left(
         }
     }
     tally.datoms += loaded.datoms.unwrap_or_default();
+    tally.transactions.extend(runs::loaded_transactions(client, database, file).await?);
     let (unique, stage, bar, mut rejections) =
         (HashSet::new(), Stage::Whole, ProgressBar::hidden(), Rejections::default());
     let (mut lines, mut batch) = (file.lines(&unique, &stage), Batch { is_split: true, ..Batch::default() });

@@ -45,6 +45,8 @@ pub async fn of_file<'a>(
         return Ok(Err(reason));
     } else if !arguments.again && !selection.starts_over() && runs::has_begun(client, database, file).await? {
         "the file was imported before, or its import is resumed".to_owned()
+    } else if !file.revived.is_empty() {
+        "records may use the ids of deleted entities".to_owned()
     } else if survey.count(Effect::Merges).is_some() {
         "records repeat a key".to_owned()
     } else if survey.updated_by.iter().any(|key| key.as_str() != "db/ident") {

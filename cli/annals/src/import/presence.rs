@@ -15,11 +15,11 @@ use annals_edn::internal::counted;
 use annals_edn::{Code, Error, Keyword};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
+use super::undo::UndoRanges;
 use crate::commands::import::has_policy;
 use crate::commands::revert::is_reverted;
 use crate::export::reader::Reader;
 use crate::history::log::{Datom, Log, TX_BASE, Transaction, at};
-use crate::output::shell::word;
 
 /// Describes records that were skipped although their presence could not be verified.
 pub const UNVERIFIED: &str = "of an earlier import skipped, which may have been deleted or excised since";
@@ -49,7 +49,7 @@ pub struct CommittedRange {
 }
 
 /// What has become of the entities of an import.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Presence {
     /// The first and the last t of the import.
     pub span: (u64, u64),
@@ -63,8 +63,10 @@ pub struct Presence {
     pub last_present: Option<u64>,
     /// The last transaction that is reverted.
     pub last_reverted: Option<u64>,
-    /// Some are reverted, and other transactions have changed data within the span.
-    is_interleaved: bool,
+    /// The transactions that have written any entity.
+    pub transactions: Vec<u64>,
+    /// The ranges that have all its transactions.
+    ranges: UndoRanges,
 }
 
 /// The comparison of transactions with the present, in ascending order.
@@ -120,7 +122,8 @@ impl Presence {
             is_gone: !is_partial_view && !has_remains && (is_excised || !lost.is_empty()),
             last_present: present.last().copied(),
             last_reverted: reverted.last().copied(),
-            is_interleaved: !reverted.is_empty() && is_interleaved(&reader, &all).await?,
+            transactions: all.iter().copied().filter(|t| counts.contains_key(t)).collect(),
+            ranges: UndoRanges::of(&reader, &all).await?,
         })
     }
 
@@ -134,15 +137,7 @@ impl Presence {
 
     /// How to remove what is left of the import.
     pub fn removal_hint(&self, database: &str) -> String {
-        let (database, (first, last)) = (word(database), self.span);
-        let range = format!("annals revert {database} --from {first} --to {}", last + 1);
-        if !self.is_interleaved {
-            return format!("remove the rest with '{range}', and import it again");
-        }
-        format!(
-            "other transactions lie between those of the import, so do not revert the whole range; list them with \
-             '{range} --dry-run', revert only those of the import, and import it again"
-        )
+        format!("remove the rest, and import it again: {}", self.ranges.command(&[], database))
     }
 }
 
@@ -160,18 +155,14 @@ pub async fn entity_counts(reader: &Reader<'_>, transactions: &[u64]) -> Result<
     Ok(counts)
 }
 
-/// Whether a transaction between the sorted `own` ones has changed any entity but itself.
-async fn is_interleaved(reader: &Reader<'_>, own: &[u64]) -> Result<bool, Error> {
-    let others = Vec::from_iter(own.windows(2).flat_map(|pair| pair[0] + 1..pair[1]));
-    for some in others.chunks(QUERY_TRANSACTIONS) {
-        if !entity_counts(reader, some).await?.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-async fn reverted_among(reader: &Reader<'_>, transactions: BTreeSet<u64>) -> Result<BTreeSet<u64>, Error> {
+/// Those of `transactions` that `annals revert` has reverted.
+///
+/// # Errors
+/// A read fails.
+pub async fn reverted_among(
+    reader: &Reader<'_>,
+    transactions: BTreeSet<u64>,
+) -> Result<BTreeSet<u64>, Error> {
     let lookups = stream::iter(&transactions).map(|t| is_reverted(reader, t.cast_signed()));
     let found: Vec<bool> = lookups.buffered(CONCURRENT_LOOKUPS).try_collect().await?;
     Ok(transactions.into_iter().zip(found).filter_map(|(t, is_reverted)| is_reverted.then_some(t)).collect())

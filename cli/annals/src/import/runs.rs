@@ -35,6 +35,8 @@ const ABANDONED: &str = "abandoned";
 const LEFT: [&str; 2] = ["left", "the bulk load has left these records for transactions:"];
 /// The text of the origin before and after the namespace. The id of the first run's first transaction follows.
 const ORIGIN: [&str; 2] = ["import into the namespace ", ", begun by "];
+/// The maximum number of earlier runs that are examined for one that has written anything.
+const MAX_EXAMINED_RUNS: usize = 16;
 
 /// The outcome of [`select`].
 #[derive(Default)]
@@ -164,6 +166,45 @@ pub async fn select(
     Ok(Selection { abandoned: Some(latest), earlier: Presence::default() })
 }
 
+/// The transactions with entities of the last run before the selected one that has any.
+///
+/// # Errors
+/// A request fails.
+pub async fn previous_transactions(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &mut ImportFile,
+) -> Result<Vec<u64>, Error> {
+    let (selected, mut found) = (file.run, Ok(Vec::new()));
+    for run in (0..selected).rev().take(MAX_EXAMINED_RUNS) {
+        file.run = run;
+        found = match examine(client, arguments, file).await {
+            // Its batches are unknown, because it had another --batch.
+            Err(error) if error.code() == Code::InvalidArgument => break,
+            examined => examined.map(|run| run.earlier.transactions),
+        };
+        if !found.as_ref().is_ok_and(Vec::is_empty) {
+            break;
+        }
+    }
+    file.run = selected;
+    found
+}
+
+/// The transactions of the bulk load of the selected run.
+///
+/// # Errors
+/// A request fails.
+pub async fn loaded_transactions(
+    client: &Client,
+    database: &str,
+    file: &ImportFile,
+) -> Result<Vec<u64>, Error> {
+    let first = mark_t(client, database, file, file.run, BEGUN).await?;
+    let last = mark_t(client, database, file, file.run, LEFT[0]).await?;
+    Ok(first.zip(last).into_iter().flat_map(|(first, last)| first..=last).collect())
+}
+
 /// Compares the selected run, which has begun, with the database.
 async fn examine(client: &Client, arguments: &ImportArguments, file: &ImportFile) -> Result<BegunRun, Error> {
     let (database, run) = (&arguments.database, file.run);
@@ -216,7 +257,7 @@ fn incomplete(arguments: &ImportArguments, file: &ImportFile, earlier: &Presence
     let message = format!("{} is not completely imported: {cause}", file.path.display());
     let removal = earlier.removal_hint(&arguments.database);
     Error::new(Code::InvalidArgument, message)
-        .hint(format!("{removal}; --again would duplicate the remaining records that have no key"))
+        .hint(format!("--again would duplicate the remaining records that have no key; {removal}"))
 }
 
 /// Ends the run that the selected one replaces, and records the column mapping.
@@ -344,7 +385,10 @@ async fn first_namespace(
 }
 
 /// The `:db/doc` of the transaction with that id.
-async fn documentation(client: &Client, database: &str, id: TxId) -> Result<Option<String>, Error> {
+///
+/// # Errors
+/// The request fails.
+pub async fn documentation(client: &Client, database: &str, id: TxId) -> Result<Option<String>, Error> {
     let transaction = format!("[:annals.tx/id #uuid \"{id}\"]");
     let found = client.pull(database, "[:db/doc]", &[transaction], &Read::default()).await?;
     Ok(found.first().and_then(|found| found.get("db/doc")).and_then(Edn::as_str).map(str::to_owned))

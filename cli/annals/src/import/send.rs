@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const SAFE_BYTES: usize = 1 << 20;
 
 /// The counts of an import.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Lines committed by this run that created an entity.
     pub created: usize,
@@ -45,6 +45,8 @@ pub struct Tally {
     pub skipped: usize,
     /// Datoms committed by this run.
     pub datoms: u64,
+    /// The t of each transaction of this run, also of those that were committed before it was resumed.
+    pub transactions: Vec<u64>,
 }
 
 impl Tally {
@@ -56,6 +58,7 @@ impl Tally {
         self.declared += other.declared;
         self.skipped += other.skipped;
         self.datoms += other.datoms;
+        self.transactions.extend(other.transactions);
     }
 
     /// Counts one line.
@@ -154,7 +157,7 @@ impl<'a> Sender<'a> {
 
     /// The counts so far.
     pub fn tally(&self) -> Tally {
-        self.tally
+        self.tally.clone()
     }
 
     /// The entity ids of the local names.
@@ -228,13 +231,17 @@ impl<'a> Sender<'a> {
 
     fn transaction(&self, work: &Work) -> (TxId, String) {
         match work {
-            Work::Whole(batch) => (self.id_of(batch), text_of(batch.lines.iter().map(|line| &line.text))),
+            Work::Whole(batch) => {
+                let lines =
+                    batch.lines.iter().map(|line| line.text.clone() + &self.file.revivals(&line.text));
+                (self.id_of(batch), text_of(lines))
+            }
             Work::Split(batch) => (self.id_of(batch), "[]".to_owned()),
             Work::Line(batch, place) => {
                 let line = &batch.lines[*place];
                 let first_id = self.file.line_id(self.database, self.stage, line.at);
                 let id = line_attempt_id(first_id, self.used_ids.get(&line.at).copied().unwrap_or(0));
-                (id, format!("[{}]", line.text))
+                (id, format!("[{}{}]", line.text, self.file.revivals(&line.text)))
             }
         }
     }
@@ -263,6 +270,7 @@ impl<'a> Sender<'a> {
 
     fn committed_now(&mut self, work: &Work, report: Report) {
         self.window = (self.window * 2).min(MAX_IN_FLIGHT);
+        self.tally.transactions.push(report.t);
         if matches!(work, Work::Split(_)) {
             return;
         }

@@ -1,6 +1,8 @@
 //! An import that is run again adds what is missing or fails, and never reports missing rows as imported.
 
-use annals_suite::harness::{Cli, Folder, assert_exit, wait_until};
+use std::process::Output;
+
+use annals_suite::harness::{Cli, Folder, assert_exit, errors, wait_until};
 
 /// Enough for a bulk load.
 const LOADED: usize = 5_000;
@@ -221,9 +223,60 @@ fn the_hint_after_a_revert_spares_the_transactions_of_others() {
     cli.ok("db create stock");
     assert_exit(&cli.output("import stock part.edn"), 12, "1 rejected record");
     cli.transact("stock", &format!("[{} {{:db/doc \"other\"}}]", SCHEMA.replace("part/n", "part/m")));
-    cli.ok("import stock part.edn");
+    let resumed = cli.output("import stock part.edn");
     revert(&cli, 1);
-    assert_exit(&cli.output("import stock part.edn"), 12, "--dry-run', revert only those of the import");
+    assert_exit(&cli.output("import stock part.edn"), 12, "import it again: (for r in ");
+    undo(&folder, &resumed);
+    assert_eq!(cli.ok("query stock '[:find (count ?e) . :where [?e :db/doc \"other\"]]'").trim(), "1");
+    assert_eq!(cli.ok("query stock '[:find [?m ...] :where [_ :part/m ?m]]'").trim(), "[]");
+}
+
+/// Runs the command with which the output of an import says to undo it.
+fn undo(folder: &Folder, import: &Output) {
+    let printed = errors(import);
+    let command =
+        printed.lines().find_map(|line| line.strip_prefix("to undo this import: ")).expect("a hint");
+    let command = if command.ends_with(')') { command.to_owned() } else { format!("{command} --yes") };
+    let output = folder.shell().command_of("sh", &["-c", &command]).output().expect("sh starts");
+    assert!(output.status.success(), "{}", errors(&output));
+}
+
+#[test]
+fn a_reverted_import_revives_only_the_entities_that_it_has_created() {
+    for rows in [4, LOADED] {
+        let folder = Folder::empty();
+        let records = String::from_iter((1..=rows).map(|id| format!("{{:db/id {id} :part/n {id}}}\n")));
+        folder.write("part.edn", records);
+        let cli = folder.store("store");
+        cli.create("stock", &format!("[{SCHEMA} {{:db/id 1 :db/doc \"deleted\"}}]"));
+        cli.transact("stock", "[[:db/retractEntity 1]]");
+        for _ in 0..3 {
+            let import = cli.output("import stock part.edn");
+            assert_exit(&import, 12, "1 rejected record");
+            assert_eq!(count(&cli), rows - 1);
+            undo(&folder, &import);
+            assert_eq!(count(&cli), 0);
+        }
+        cli.ok("import stock part.edn --again");
+        cli.transact("stock", "[[:db/retractEntity 2]]");
+        assert_exit(&cli.output("import stock part.edn"), 12, "ENTITY_NOT_FOUND");
+        assert_eq!(count(&cli), rows - 1);
+    }
+}
+
+#[test]
+fn a_key_can_have_a_column_that_the_table_has_already() {
+    for (orders, tuples) in [("1\n2\n", "4"), ("1\n1\n", "2")] {
+        let folder = Folder::empty();
+        folder.write("items.csv", format!("order\n{orders}"));
+        let cli = imported(&folder, "import stock items.csv --yes");
+        folder.write("items.csv", "order,line\n1,1\n1,2\n");
+        for _ in 0..2 {
+            cli.ok("import stock items.csv --key order,line --namespace items --yes");
+            let count = cli.ok("query stock '[:find (count ?e) . :where [?e :items/order+line]]'");
+            assert_eq!(count.trim(), tuples);
+        }
+    }
 }
 
 #[test]
