@@ -58,6 +58,21 @@ pub(super) struct Predecessor {
     pub log_index: Option<u64>,
 }
 
+impl Predecessor {
+    /// The one that a cluster with `rules` has recorded.
+    pub fn of(rules: &v1::AccessRules) -> Option<Predecessor> {
+        let v1::RestoredBackup { cluster, as_of_ms, log_index } = rules.restored_from.as_ref()?;
+        let log_index = (*log_index > 0).then_some(*log_index);
+        Some(Predecessor { cluster: identity_of(cluster), as_of_ms: *as_of_ms, log_index })
+    }
+
+    /// Whether this is the state in the backup with `manifest`, or a later one.
+    pub fn covers(&self, manifest: &Manifest) -> bool {
+        let is_of_owner = manifest.cluster.is_none() || manifest.cluster == self.cluster;
+        is_of_owner && manifest.is_reached_by(self.as_of_ms, self.log_index)
+    }
+}
+
 /// The identity of the cluster that has listed `rules`. A copy of its volumes has the same.
 pub fn cluster_identity(rules: &v1::AccessRules) -> Option<String> {
     identity_of(&rules.store_owner)
@@ -161,14 +176,7 @@ impl Inventory {
     }
 
     fn with_rules(rules: v1::AccessRules, freshness: Freshness) -> Inventory {
-        let restored_from = rules.restored_from.iter();
-        let predecessors = restored_from
-            .map(|backup| Predecessor {
-                cluster: identity_of(&backup.cluster),
-                as_of_ms: backup.as_of_ms,
-                log_index: (backup.log_index > 0).then_some(backup.log_index),
-            })
-            .collect();
+        let predecessors = Vec::from_iter(Predecessor::of(&rules));
         let (cluster, rules) = (cluster_identity(&rules), Some(recorded(rules)));
         Inventory {
             cluster,

@@ -85,7 +85,9 @@ impl Recorder {
             Freshness::Partial => None,
         };
         let is_first = manifest.as_of_ms.is_none();
-        if plan.is_of_all && is_newer && (is_first || manifest != self.manifest) {
+        // A copy of one database refreshes the rules and the deletions of a copy of all.
+        let is_dated = plan.is_of_all || (!is_first && inventory.cluster == manifest.cluster);
+        if is_dated && is_newer && (is_first || manifest != self.manifest) {
             // The time of a member is only a lower bound.
             manifest.as_of_ms = as_of_ms.max(manifest.as_of_ms);
             manifest.log_index = inventory.log_index;

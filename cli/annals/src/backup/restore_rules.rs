@@ -11,7 +11,7 @@ use annals_edn::internal::counted;
 use annals_wire::v1;
 use serde_json::{Value, json};
 
-use super::inventory::{cluster_identity, recorded};
+use super::inventory::{Predecessor, cluster_identity, recorded};
 use super::manifest::{Manifest, RecordedRules};
 use crate::commands::access;
 
@@ -41,12 +41,12 @@ pub fn of_backup(manifest: &Manifest, accepts_outdated: bool) -> Result<&Recorde
     Err(Error::of_subcode(Subcode::BackupIncomplete, message).hint(hint))
 }
 
-/// Whether the cluster that has `current` is the source of the backup, so that its own rules are the more recent.
+/// Whether the cluster that has `current` is the source of the backup or its successor, so that its own rules are the more
+/// recent.
 pub fn is_source(manifest: &Manifest, current: &v1::AccessRules) -> bool {
-    let identity = cluster_identity(current);
-    identity.is_some()
-        && identity == manifest.cluster
-        && manifest.rules().is_some_and(|rules| rules.revision <= current.revision)
+    let Some(rules) = manifest.rules() else { return false };
+    let is_original = cluster_identity(current) == manifest.cluster && rules.revision <= current.revision;
+    is_original || Predecessor::of(current).is_some_and(|restored| restored.covers(manifest))
 }
 
 /// Compares the export `wanted` with the `current` rules of a cluster.

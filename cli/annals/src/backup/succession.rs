@@ -85,7 +85,7 @@ impl<'a> Succession<'a> {
             Some(owner) => owner == cluster || self.manifest.rules.contains_key(cluster),
             None => self.shares_database(),
         };
-        if is_owner || self.source.predecessors.iter().any(|it| self.is_covered_by(it)) {
+        if is_owner || self.source.predecessors.iter().any(|it| it.covers(self.manifest)) {
             return Ok(());
         }
         let absent = self.inherited_by_name().into_iter().find(|(_, is_inherited)| !is_inherited);
@@ -101,12 +101,6 @@ impl<'a> Succession<'a> {
         Err(Error::new(Code::Config, message).hint(
             "if 'annals restore --all' was interrupted, run it again; otherwise back up to a new location",
         ))
-    }
-
-    /// Whether `restored` is the state in the backup, or a later one.
-    fn is_covered_by(&self, restored: &Predecessor) -> bool {
-        let is_of_owner = self.manifest.cluster.is_none() || self.manifest.cluster == restored.cluster;
-        is_of_owner && self.manifest.is_reached_by(restored.as_of_ms, restored.log_index)
     }
 
     fn shares_database(&self) -> bool {

@@ -168,7 +168,7 @@ async fn settle_rules(
     let (name, bytes) = match argument {
         Some(file) if file != Path::new(RULES_OF_BACKUP) => (file.display().to_string(), read(file)?),
         None if restore_rules::is_source(manifest, &current) => {
-            note("the backup is of this cluster, whose access rules stay as they are");
+            note("the backup is of this cluster or its predecessor, so the access rules stay as they are");
             return Ok(());
         }
         _ => {

@@ -84,6 +84,8 @@ fn a_fully_restored_cluster_continues_the_backup_whatever_it_changes_first() {
     new.ok("db delete closed");
     new.ok("db delete newer");
     new.ok(&grant(2));
+    new.ok(&["restore", &backup, "newer"]);
+    new.ok("db delete newer");
     new.ok(&["backup", "--all", &backup]);
     old.ok("clone backup offsite");
     for location in ["backup", "offsite"] {
