@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use annals_client::{Read, Results, Row};
 use annals_suite::harness::{Folder, Process, printed, wait_until};
 use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
 
 use crate::finalizing::{create_key, everywhere, servers};
 use crate::load;
@@ -16,6 +17,9 @@ use crate::load;
 /// How a member can leave its data: every database in an index and the process gone tidily, or killed with a tail of
 /// transactions that only the log has.
 const ENDS: [&str; 2] = ["stopped", "killed"];
+
+/// The file that a backup has since cluster version 6.
+const MANIFEST: &str = "annals-manifest";
 
 /// The databases, how each is made, and a query of it.
 const DATABASES: [(&str, &[&str], &str); 4] = [
@@ -99,6 +103,12 @@ async fn opens_whole(frozen: &Path) {
             assert_eq!(names, ["key:indexed", "key:tail"]);
         }
 
+        if frozen.join("backup").join(MANIFEST).exists() {
+            let rules = folder.client().list_access().await.expect("the rules");
+            assert_eq!(rules.restored_from, Some(restored_backup()));
+            assert_has_restrictions(&folder);
+        }
+
         write(&folder, "later");
         let written = answers(&folder);
         dev.kill();
@@ -121,6 +131,31 @@ fn write(folder: &Folder, part: &str) {
     }
 }
 
+/// Makes the changes that cluster version 6 records, with names that end in `part`.
+async fn restrict(folder: &Folder, part: &str) {
+    let (closed, copy) = (format!("closed-{part}"), format!("copy-{part}"));
+    folder.create(&closed, "[{:db/doc \"closed\"}]");
+    folder.ok(&["fork", &closed, &copy]);
+    folder.ok(&["backup", "--all", "backup"]);
+    folder.ok(&["db", "delete", &copy]);
+    folder.ok(&["db", "delete", &closed]);
+    let restrict = Change::RestrictCertificate(format!("cert:{part}"));
+    let changes = vec![restrict, Change::RecordRestore(restored_backup())];
+    folder.client().update_access(changes).await.expect("a change");
+}
+
+fn restored_backup() -> v1::RestoredBackup {
+    v1::RestoredBackup { cluster: vec![7; 16].into(), as_of_ms: 1, log_index: 2 }
+}
+
+/// Asserts that the cluster has the access rules that [`restrict`] has left in a snapshot and in the log.
+fn assert_has_restrictions(folder: &Folder) {
+    let export = folder.ok("access export");
+    for entry in ["cert:indexed", "cert:tail", "copy-indexed", "copy-tail", "key:indexed", "key:tail"] {
+        assert!(export.contains(entry), "{entry} is missing from {export}");
+    }
+}
+
 /// Waits until `count` databases have a root in the store.
 fn indexed(folder: &Folder, count: usize) {
     let roots = || fs::read_dir(folder.path().join("store/roots")).map_or(0, Iterator::count);
@@ -137,6 +172,7 @@ async fn freeze(to: &Path) {
     let key = create_key(&folder.client(), "indexed").await.expect("a key");
     write(&folder, "indexed");
     indexed(&folder, 3);
+    restrict(&folder, "indexed").await;
     wait_until("the log no longer has the excised value, or the padding that removes it", || {
         let files = fs::read_dir(folder.path().join("node-1/raft")).expect("a log").flatten();
         files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>() < 1 << 20
@@ -145,6 +181,8 @@ async fn freeze(to: &Path) {
     folder.write("node-1.toml", usual);
 
     let dev = folder.dev(&[]);
+    // Its backup indexes every database, so it precedes the transactions that only the log has.
+    restrict(&folder, "tail").await;
     write(&folder, "tail");
     create_key(&folder.client(), "tail").await.expect("a key");
     let keep = |dev: Process, end: &str| {
@@ -173,7 +211,8 @@ async fn freeze(to: &Path) {
 fn freeze_backups(folder: &Folder, to: &Path) {
     let _dev = folder.dev(&[]);
     let [backup, copy] = ["backup", "copy"].map(|name| to.join(name).to_string_lossy().into_owned());
-    folder.ok(&["backup", "--all", &backup]);
+    folder.ok("backup --all backup");
+    self::copy(&folder.path().join("backup"), backup.as_ref()).expect("the backup can be kept");
     folder.ok(&["clone", "cluster", &copy]);
     write(folder, "later");
     keep_answers(folder, &to.join("copy-answers"));
@@ -227,8 +266,16 @@ fn restores_whole(frozen: &Path) {
         copy(&frozen.join(kind), backup.as_ref()).expect("the frozen backup is there");
         let _dev = folder.dev(&[]);
         folder.ok(&["verify", backup]);
-        for (name, ..) in DATABASES {
-            folder.ok(&["restore", backup, name]);
+        if frozen.join(kind).join(MANIFEST).exists() {
+            folder.ok(&["restore", "--all", backup]);
+            assert_eq!(
+                folder.ok("db list").lines().count(),
+                DATABASES.len(),
+                "deleted databases are skipped"
+            );
+            assert_has_restrictions(&folder);
+        } else {
+            DATABASES.iter().for_each(|(name, ..)| drop(folder.ok(&["restore", backup, name])));
         }
         for (name, text) in answers(&folder) {
             let then = fs::read_to_string(frozen.join(expected).join(&name)).expect("the frozen answer");
