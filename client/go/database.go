@@ -320,7 +320,7 @@ func (db *Database) call(ctx context.Context, method string, sources texts) *cal
 	return c
 }
 
-// observeError records the state that an error depends on. Older servers do not report it.
+// observeError records the state that an error depends on.
 func (db *Database) observeError(e *Error) {
 	if shown, ok := parseReadToken(e.Details["read_token"]); ok {
 		db.client.observe(db.name, shown.incarnation, shown.t)

@@ -29,7 +29,7 @@ type trials struct {
 	misses   int
 	endedAt  time.Time
 	servers  int  // how many the cluster has, or 0 if unknown
-	hasNames bool // a probe has identified a server, which release 0.2.0 does not do
+	hasNames bool // a probe has identified a server, which a proxy that responds to probes prevents
 }
 
 func (a *activity) addCall(now time.Time, routesByDatabase bool) {

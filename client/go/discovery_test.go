@@ -59,7 +59,7 @@ func TestTheLimitsOfTrials(t *testing.T) {
 	same(t, "an idle client", try(routerOf(2, "a"), "b", epoch), false)
 	r := busyRouter(0, "a")
 	r.trials.hasNames = false
-	same(t, "an older server", try(r, "b", epoch), false)
+	same(t, "an unnamed server", try(r, "b", epoch), false)
 	r.trials.hasNames = true
 	r.startTrial(epoch).isSilent = true
 	same(t, "a second one at once", try(r, "b", epoch), false)

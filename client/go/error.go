@@ -145,7 +145,7 @@ func asError(err error) (e *Error) {
 	return e
 }
 
-// requestedDelay returns how long the server wants to be left alone. Older servers spell the detail with hyphens.
+// requestedDelay returns how long the server wants to be left alone. 0.3.0 also spells the detail with hyphens.
 func (e *Error) requestedDelay() time.Duration {
 	millis, _ := strconv.ParseUint(cmp.Or(e.Details["retry_after_ms"], e.Details["retry-after-ms"]), 10, 32)
 	return time.Duration(millis) * time.Millisecond

@@ -22,7 +22,7 @@ const (
 	busyCalls          = 32              // this many short calls within sharedLifetime open a shared stream
 	crowdedCalls       = 8               // this many at once use a second stream
 	sharedLifetime     = 2 * time.Second // a stream takes calls for this long, so that load stays balanced
-	unsupportedPause   = time.Minute     // until an older server is asked again
+	unsupportedPause   = time.Minute     // until a route without Multiplex is asked again
 	maxSharedBytes     = 16 << 10        // of one request
 	maxShortQueryBytes = 64 << 10
 )

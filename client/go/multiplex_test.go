@@ -133,7 +133,7 @@ func TestASharedStreamCarriesTheAccessKeyInsteadOfTheHeaderOfTheContext(t *testi
 	same(t, "header", sent.Load(), any([]string{"Bearer key"}))
 }
 
-func TestNoCallIsSentOnASharedStreamToAnOlderServer(t *testing.T) {
+func TestNoCallIsSentOnASharedStreamToAServerWithoutMultiplex(t *testing.T) {
 	db, served := sharing(t, nil)
 	is(t, transactUntil(background, db, served), RoleMissing)
 	is(t, transactUntil(background, db, served), RoleMissing)

@@ -141,7 +141,7 @@ func (r *Rows) fetch() {
 func (r *Rows) accept(response *pb.ReadResponse) bool {
 	if header := response.GetHeader(); header != nil {
 		r.header = header
-		r.warnings.addHeader(header)
+		r.warnings.add(header.WarningDetails...)
 	}
 	if r.warnings.add(response.GetChunk().GetWarnings()...); r.warnings.err != nil {
 		return true

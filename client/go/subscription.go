@@ -145,7 +145,7 @@ func (sub *Subscription) Warnings() []Warning {
 // acceptWarnings reports the warnings of a change, and returns false if strict mode has ended the subscription.
 func (sub *Subscription) acceptWarnings(change *pb.LiveChange) bool {
 	known := len(sub.collector.found)
-	sub.collector.addHeader(change.Header)
+	sub.collector.add(change.Header.GetWarningDetails()...)
 	if sub.collector.add(change.Warnings...); len(sub.collector.found) == known {
 		return true
 	}

@@ -100,9 +100,6 @@ func (db *Database) commit(ctx context.Context, id uuid.UUID, data *pb.Transacti
 	}
 	var response pb.TransactResponse
 	if err := call.unary(request, &response); err != nil {
-		if data.GetTransaction() != nil && isDroppedState(asError(err)) {
-			err = transactionsUnsupported()
-		}
 		return nil, db.client.unknownIDs.outcome(err, id, call.inDoubt)
 	}
 	return db.committed(ctx, response.Report, call.sources)

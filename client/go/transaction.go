@@ -139,15 +139,6 @@ func (db *Database) commitState(ctx context.Context, state *pb.TransactionState)
 	return nil, e
 }
 
-// isDroppedState reports whether an old server has taken the commit of a Tx for empty data.
-func isDroppedState(e *Error) bool {
-	return e.Code == EDNUnexpectedEOF && e.Position.Field == "tx_data" && e.Position.End == 0
-}
-
-func transactionsUnsupported() *Error {
-	return newError(KindUnsupported, Unsupported, "the server does not support RunTransaction").withHint("upgrade the servers")
-}
-
 // end waits for a call in flight, rejects later ones, and returns the error that aborted the attempt.
 func (tx *Tx) end() (failure error) {
 	tx.mutex.Lock()
@@ -171,7 +162,7 @@ func (tx *Tx) read(send readFunc) error {
 	return tx.step(func() error {
 		got, err := send(nil)
 		if err == nil && len(got.token) == 0 {
-			return transactionsUnsupported()
+			return newError(KindUnsupported, Unsupported, "the server does not support RunTransaction").withHint("upgrade the servers")
 		}
 		if len(tx.state.Writes) > 0 && got.t > 0 {
 			got.t-- // the writes have the t after the snapshot

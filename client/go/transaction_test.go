@@ -9,8 +9,6 @@ import (
 
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
-
-	"annals.example/annals/internal/pb"
 )
 
 var background = context.Background()
@@ -49,15 +47,13 @@ func TestTxRetriesAConflictWithANewStateAndID(t *testing.T) {
 }
 
 func TestTxOutcomesWithoutARetry(t *testing.T) {
-	read, old := rowsAt(1, "a"), reply{statusOf(KindIncorrect, EDNUnexpectedEOF, &pb.ErrorDetail{Place: &pb.SourcePlace{Field: "tx_data"}})}
+	read := rowsAt(1, "a")
 	for name, c := range map[string]struct {
 		want    error
 		replies []reply
 	}{
 		"failed read":              {NotAnEntity, []reply{{statusOf(KindIncorrect, NotAnEntity)}}},
 		"no token":                 {Unsupported, []reply{rowsAt(1, "")}},
-		"old server":               {Unsupported, []reply{read, old}},
-		"resent to an old server":  {UnknownOutcome, []reply{read, {brokenStatus}, old}},
 		"another kind of conflict": {UniqueConflict, []reply{read, {statusOf(KindConflict, UniqueConflict)}}},
 		"resent patch is rejected": {EntityNotFound, []reply{read, {brokenStatus}, {finalStatusOf(KindNotFound, EntityNotFound)}}},
 		"conflict is not final":    {UnknownOutcome, []reply{read, {brokenStatus}, {conflictStatus}}},

@@ -90,16 +90,6 @@ func (db *Database) collectWarnings(ctx context.Context, sources texts) warningC
 	return warningCollector{ctx: ctx, policy: &db.client.warnings, sources: sources}
 }
 
-// addHeader adds the warnings of a header. Servers up to 0.2.0 send only strings, and detect only one mistake.
-func (c *warningCollector) addHeader(header *pb.ResultHeader) {
-	if c.add(header.GetWarningDetails()...); len(header.GetWarningDetails()) > 0 {
-		return
-	}
-	for _, message := range header.GetWarnings() {
-		c.add(&pb.WarningDetail{Code: "INCOMPARABLE_TYPES", Message: message, Documentation: "docs/pitfalls.md#incomparable_types"})
-	}
-}
-
 // add reports the warnings that are new. In strict mode, the first becomes the error.
 func (c *warningCollector) add(details ...*pb.WarningDetail) {
 	for _, detail := range details {

@@ -18,22 +18,19 @@ from annalsdb import _profile
 from annalsdb._outcomes import UnknownIds
 from annalsdb._pool import Pool
 from annalsdb._proto import live_pb2, query_pb2, transact_pb2
-from annalsdb._proto.error_pb2 import ErrorDetail
 from annalsdb._proto.status_pb2 import ErrorInfo, Status
 
 BASIS = {"incarnation": b"\xab" * 16, "basis_t": 9}
 PREFIX = "ab" * 16
 
 
-def status(code, kind, field="", **details):
+def status(code, kind, **details):
     info = ErrorInfo(reason=code, domain="annals", metadata={"anomaly": kind, **details})
-    parts = {"google.rpc.ErrorInfo": info, "annals.v1.ErrorDetail": ErrorDetail(place={"field": field})}
-    return Status(details=[{"type_url": name, "value": part.SerializeToString()} for name, part in parts.items()])
+    return Status(details=[{"type_url": "google.rpc.ErrorInfo", "value": info.SerializeToString()}])
 
 
 CONFLICT, LOST = status("TX_CONFLICT", "conflict"), status("UNKNOWN_OUTCOME", "unavailable")
 FINAL_CONFLICT = status("TX_CONFLICT", "conflict", final="true")
-OLD_SERVER = status("EDN_UNEXPECTED_EOF", "incorrect", "tx_data")
 
 
 class Server(grpc.GenericRpcHandler):
@@ -173,8 +170,6 @@ def test_only_the_latest_unknown_ids_are_remembered() -> None:
     [
         ([LOST, FINAL_CONFLICT], 0, "TX_CONFLICT"),
         ([LOST, CONFLICT], 9, "UNKNOWN_OUTCOME"),
-        ([OLD_SERVER], 9, "UNSUPPORTED"),
-        ([LOST, OLD_SERVER], 9, "UNKNOWN_OUTCOME"),
         ([status("STORAGE", "fault")], 9, "STORAGE"),
         ([LOST, status("STORAGE", "fault")], 9, "UNKNOWN_OUTCOME"),
         ([status("DISK_FULL", "busy")], 9, "DISK_FULL"),

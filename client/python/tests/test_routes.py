@@ -159,7 +159,7 @@ def test_trials_slow_down_until_the_number_of_servers_changes() -> None:
     assert client.trials >= 4
 
 
-def test_there_are_no_trials_with_an_old_server_or_with_32_routes() -> None:
+def test_there_are_no_trials_with_an_unnamed_server_or_with_32_routes() -> None:
     old, large = Simulation([None], None), Simulation([f"{n}," for n in range(40)], None)
     assert (old.run(9), old.trials) == ("?", 0)
     assert (large.run(9).count(","), large.trials) == (32, 31)

@@ -136,11 +136,6 @@ def test_a_caught_failed_read_commits_nothing(db):
     assert count(db) == 0
 
 
-def test_malformed_edn_is_not_reported_as_an_old_server(db):
-    with pytest.raises(annalsdb.Incorrect):
-        db.run_transaction(lambda tx: tx.transact(annalsdb.Edn("[")))
-
-
 def test_patch_replaces_retracts_and_needs_the_entity(db):
     db.transact([attribute("c/tags", str, many=True)])
     db.transact([patch(COUNTER, {"c/tags": ["a", "b"]})])

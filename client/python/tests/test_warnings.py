@@ -13,7 +13,6 @@ import annalsdb
 from annalsdb import attribute, patch
 from annalsdb._encode import time_point
 from annalsdb._freshness import Seen
-from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._proto.error_pb2 import WarningDetail
 from annalsdb._proto.query_pb2 import QueryRequest, SpeculateResponse
 from annalsdb._reader import Reader, _commits, note_commit
@@ -76,10 +75,11 @@ def test_a_loop_logs_once_and_each_result_has_its_warnings(connect, caplog):
         assert part in record.getMessage()
 
 
-def test_an_old_servers_strings_reach_standard_error_even_if_python_warnings_are_errors():
+def test_warnings_reach_standard_error_even_if_python_warnings_are_errors():
     program = """
 from annalsdb import _warnings as w
-w.WarningCollector(w.WarningPolicy(), None).add_header(w.ResultHeader(warnings=["first", "second", "first"]))
+details = [w.WarningDetail(code="INCOMPARABLE_TYPES", message=text) for text in ("first", "second", "first")]
+w.WarningCollector(w.WarningPolicy(), None).add(details)
 """
     ran = subprocess.run([sys.executable, "-W", "error", "-c", program], capture_output=True, check=True)
     lines = [line.partition(";")[0] for line in ran.stderr.decode().splitlines() if "INCOMPARABLE" in line]
@@ -91,7 +91,7 @@ def test_the_log_ignores_arguments_and_its_memory_is_bounded(caplog):
 
     def run(query, message):
         request = QueryRequest(query=query)
-        WarningCollector(policy, request).add_header(ResultHeader(warnings=[message]))
+        WarningCollector(policy, request).add([WarningDetail(code="INCOMPARABLE_TYPES", message=message)])
 
     for n in range(3):
         run("[:find]", f"argument {n}")

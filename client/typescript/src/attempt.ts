@@ -136,12 +136,7 @@ function isGenerator(x: unknown): boolean {
   return /^\[object (Async)?Generator]$/.test(Object.prototype.toString.call(x));
 }
 
-export function unsupportedByServer(): AnnalsError {
+function unsupportedByServer(): AnnalsError {
   const message = "the server does not support serializable transactions";
   return new AnnalsError("unsupported", "UNSUPPORTED", message, { hint: "upgrade the servers" });
-}
-
-/** An earlier server drops the state of a commit, and then fails to parse the empty `tx_data`. */
-export function isDroppedState(error: unknown): boolean {
-  return error instanceof AnnalsError && error.code.startsWith("EDN_") && error.position?.field === "tx_data";
 }

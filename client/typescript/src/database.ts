@@ -1,6 +1,6 @@
 /** The handle to a database. */
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
-import { isDroppedState, retryConflicts, unsupportedByServer } from "./attempt.js";
+import { retryConflicts } from "./attempt.js";
 import { MESSAGE_BYTES } from "./channel.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
@@ -195,9 +195,8 @@ export class Database<S extends Schema = Untyped> extends View {
       call.inDoubt = true; // in case the report is unreadable
       succeed();
       return this.#committed(response, request);
-    } catch (failure) {
+    } catch (error) {
       const serializable = data.data?.case === "transaction";
-      const error = serializable && isDroppedState(failure) ? unsupportedByServer() : failure;
       const hint = serializable ? "query the data to see whether it was committed before you run the function again" : undefined;
       throw call.inDoubt ? unknownIds.decide(error, txId, hint) : error;
     }

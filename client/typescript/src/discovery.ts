@@ -10,7 +10,7 @@ const IDLE_MS = 30_000;
 const CHANGES_WINDOW_MS = 5000;
 const BALANCER_MS = 60_000;
 
-/** The response to a probe. Release 0.2.0 and proxies send neither `server` nor `servers`. */
+/** The response to a probe. Proxies send neither `server` nor `servers`. */
 export interface Health {
   server?: string;
   /** The number of healthy peer servers in the cluster. */

@@ -68,7 +68,7 @@ export function formatToken(basis?: Basis): string {
   return `${basis.incarnation.reduce((hex, byte) => hex + byte.toString(16).padStart(2, "0"), "")}.${basis.t}`;
 }
 
-/** @internal Returns the state that an error depends on, which later reads must include. Older servers omit it. */
+/** @internal Returns the state that an error depends on, which later reads must include. */
 export function basisOf(error: unknown): Basis | undefined {
   try {
     return error instanceof AnnalsError ? parseToken(error.details.read_token) : undefined;

@@ -286,7 +286,7 @@ export class View {
     let batches: Batch[] = [];
     const startedAt = performance.now();
     for await (const { message } of this.pool.drive<q.ReadResponse>(call, this.options)) {
-      if (message.case === "header") this.context.warnings.collectHeader(warnings, message.value, value);
+      if (message.case === "header") this.context.warnings.collect(warnings, message.value.warningDetails, value);
       if (message.case === "chunk") this.context.warnings.collect(warnings, message.value.warnings, value);
       if (message.case === "header") [header, batches] = [message.value, []];
       if (message.case === "chunk" && header) batches.push({ header, rows: decode.rows(message.value) });
@@ -314,7 +314,7 @@ export class View {
         "message" in response ? { [`${response.message.case}`]: response.message.value } : response;
       if (parts.header && header) call.method = READS.read;
       else if (parts.header && own) this.#noteRead(parts.header, value.database, startedAt);
-      if (parts.header) this.context.warnings.collectHeader(warnings, parts.header, value);
+      if (parts.header) this.context.warnings.collect(warnings, parts.header.warningDetails, value);
       header ??= parts.header;
       call.done = parts.trailer !== undefined;
       if (!parts.chunk || !header) continue;

@@ -1,6 +1,5 @@
 /** Likely mistakes in valid requests, and what a client does with them. See docs/pitfalls.md. */
 import { AnnalsError, markedLine, position, type Position } from "./errors.js";
-import type { ResultHeader } from "./generated/annals/v1/common_pb.js";
 import type { WarningDetail } from "./generated/annals/v1/error_pb.js";
 
 /** What a client does with warnings. By default, it logs each once per recent query. */
@@ -57,12 +56,6 @@ export class WarningPolicy {
     [this.#isStrict, this.#ignored, this.#handler] = [strictWarnings, new Set([ignoreWarnings].flat()), onWarning];
   }
 
-  /** @internal Appends the new warnings of a header. Servers up to 0.2.0 send only strings, and detect one mistake. */
-  collectHeader(found: AnnalsWarning[], { warningDetails, warnings }: ResultHeader, request: unknown): void {
-    if (warningDetails.length) this.collect(found, warningDetails, request);
-    else if (warnings.length) this.collect(found, warnings.map(fromString), request);
-  }
-
   /** @internal Appends and reports the new warnings of a read. In strict mode, it throws the first. */
   collect(found: AnnalsWarning[], details: readonly Detail[], request: unknown): AnnalsWarning[] {
     if (!details.length) return found;
@@ -114,10 +107,6 @@ export class WarningPolicy {
     const parts = [`${warning}`, text && `in ${excerpt(text)}`, warning.documentation && `see ${warning.documentation}`];
     log(parts.filter(Boolean).join("; "), warning.code);
   }
-}
-
-function fromString(message: string): Detail {
-  return { code: "INCOMPARABLE_TYPES", message, hint: "", documentation: "docs/pitfalls.md#incomparable_types" };
 }
 
 function locationOf({ code, position: at }: AnnalsWarning): string {

@@ -88,13 +88,6 @@ test("a response without a token gives out no row, and aborts the transaction", 
   assert.deepEqual([sent.length, ...results.map(({ status }) => status)], [1, "rejected", "rejected"]);
 });
 
-test("a commit that an earlier server rejects is unsupported, unless a response was lost", async () => {
-  const dropped = new AnnalsError("incorrect", "EDN_UNEXPECTED_EOF", "", { position: { field: "tx_data" } });
-  const { db } = scripted([dropped, (call) => (call.inDoubt = true) && dropped]);
-  await assert.rejects(db.runTransaction(write), { code: "UNSUPPORTED" });
-  await assert.rejects(db.runTransaction(write), { code: "UNKNOWN_OUTCOME" });
-});
-
 test("a retry that is not evaluated does not decide the outcome of a commit whose response was lost", async () => {
   for (const [code, kind] of Object.entries({ STORAGE: "fault", DISK_FULL: "busy", ROLE_MISSING: "forbidden" })) {
     const error = new AnnalsError(kind, code, "not evaluated");

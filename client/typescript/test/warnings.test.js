@@ -138,13 +138,14 @@ test("warnings that differ only in digits are logged once, and others separately
   assert.deepEqual(logged, ["PULL_TRUNCATED: n/subs; in [*]", "PULL_TRUNCATED: n/tags; in [*]", "PULL_TRUNCATED: entity 7"]);
 });
 
-test("the strings of an old server are warnings, which go to the console without Node.js", async (t) => {
+test("warnings go to the console without Node.js", async (t) => {
   const { session, server } = scripted(t);
   const subscription = session.subscribe(NAMES);
   await settled();
   const [warn, { emitWarning }] = [t.mock.method(console, "warn", () => {}), process];
+  const warningDetails = ["first", "second", "first"].map((message) => ({ code: "INCOMPARABLE_TYPES", message }));
   process.emitWarning = undefined;
-  server.update(1, [reset(1, [], { header: { ...HEADER, warnings: ["first", "second", "first"] } })]);
+  server.update(1, [reset(1, [], { header: { ...HEADER, warningDetails } })]);
   process.emitWarning = emitWarning;
   assert.deepEqual(subscription.warnings.map(String), ["INCOMPARABLE_TYPES: first", "INCOMPARABLE_TYPES: second"]);
   assert.equal(warn.mock.callCount(), 2);

@@ -130,7 +130,7 @@ class Call[T](ABC):
         return self
 
     def note_error(self, error: AnnalsError) -> None:
-        """Makes later reads include the state that an error depends on. Older servers do not report it."""
+        """Makes later reads include the state that an error depends on."""
         if self.note and (token := error.details.get("read_token")):
             with suppress(Incorrect):
                 self.note(*parse_token(token))
@@ -281,7 +281,7 @@ class Read(Call[Batch]):
         if self._header is None:
             self._header = response.header
             self._note(response.header.incarnation, response.header.basis_t)
-            self._warnings.add_header(response.header)
+            self._warnings.add(response.header.warning_details)
         elif response.HasField("header") and self.method is READ_CHUNK:
             self.method = READ
         self.done = response.HasField("trailer")

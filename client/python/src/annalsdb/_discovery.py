@@ -23,7 +23,7 @@ _CHANGE_PERIOD_S, _BALANCER_LIFETIME_S = 5.0, 60.0
 
 
 class ProbeResponse(NamedTuple):
-    """What a health check has returned. Release 0.2.0 sends only the status."""
+    """What a health check has returned. A proxy sends only the status."""
 
     server: str | None = None
     servers: int | None = None

@@ -167,7 +167,7 @@ class TxRead[T](_calls.Call[T]):
             return []
         token = (response.trailer if self.method.streams else response).transaction_token
         if not token:
-            raise _unsupported()
+            raise Unsupported("UNSUPPORTED", "the server does not support run_transaction", "upgrade the servers")
         self.state.token, self.done = token, True
         return [result for each in self._responses for result in self._call.accept(each)]
 
@@ -182,14 +182,8 @@ class Commit(_calls.Transact):
         self._state = state
 
     def final(self, error: AnnalsError) -> AnnalsError:
-        # An older server drops the unknown field, and finds no EDN to parse.
-        dropped = error.code == "EDN_UNEXPECTED_EOF" and error.position and error.position.field == "tx_data"
-        self._state.failure = error = super().final(_unsupported() if dropped else error)
+        self._state.failure = error = super().final(error)
         return error
 
     def hint(self, tx_id: UUID) -> str:
         return "read the database to learn the outcome before you run the transaction again"
-
-
-def _unsupported() -> Unsupported:
-    return Unsupported("UNSUPPORTED", "the server does not support run_transaction", "upgrade the servers")

@@ -318,7 +318,7 @@ class Session(_calls.Call[None]):
         """Returns false if strict mode or the handler has ended the subscription."""
         try:
             if change.reset:
-                entry.warnings.add_header(change.header)
+                entry.warnings.add(change.header.warning_details)
             if change.warnings:
                 entry.warnings.add(change.warnings)
         except Exception as error:

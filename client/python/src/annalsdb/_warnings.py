@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from annalsdb._errors import Incorrect, Position, marked_line, position_of
-from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._proto.error_pb2 import WarningDetail
 
 _MAX_LOGGED_KEYS = 1024
@@ -94,14 +93,6 @@ class WarningCollector:
         """`kind` identifies a read that has neither a query nor a pattern."""
         self._policy, self._request, self._kind = policy, request, kind
         self.found: list[AnnalsWarning] = []
-
-    def add_header(self, header: ResultHeader) -> None:
-        """Servers up to 0.2.0 send only strings, and detect only one mistake."""
-        if header.warning_details:
-            self.add(header.warning_details)
-        elif header.warnings:
-            code, page = "INCOMPARABLE_TYPES", "docs/pitfalls.md#incomparable_types"
-            self.add(WarningDetail(code=code, message=message, documentation=page) for message in header.warnings)
 
     def add(self, details: Iterable[WarningDetail]) -> None:
         """Reports the warnings that are new. In strict mode, it raises the first."""

@@ -230,7 +230,7 @@ export class LiveStream {
       const { message, sink } = entry;
       try {
         outsideTransactions(() => {
-          if (header) this.#warnings.collectHeader(sink.warnings, header, message.subject.value);
+          if (header) this.#warnings.collect(sink.warnings, header.warningDetails, message.subject.value);
           this.#warnings.collect(sink.warnings, warnings, message.subject.value);
         });
       } catch (error) {

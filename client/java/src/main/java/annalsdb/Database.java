@@ -209,7 +209,7 @@ public final class Database implements DatabaseReader {
         try {
             return committed(call.unary(() -> request.setResent(call.inDoubt).build()), sources);
         } catch (AnnalsException e) {
-            throw outcomes().decide(data.hasTransaction() ? TxAttempt.commitError(e) : e, id, call.inDoubt);
+            throw outcomes().decide(e, id, call.inDoubt);
         }
     }
 
@@ -507,7 +507,7 @@ public final class Database implements DatabaseReader {
         if (view.getSpeculatedCount() == 0) client.observe(name(), incarnation, t);
     }
 
-    /** Records the state that an error depends on. Older servers do not report it. */
+    /** Records the state that an error depends on. */
     void observe(Failure failure) {
         Basis.tryParse(failure.details().getOrDefault("read_token", ""))
             .ifPresent(basis -> client.observe(name(), basis.incarnation(), basis.t()));

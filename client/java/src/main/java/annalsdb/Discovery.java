@@ -28,7 +28,7 @@ final class Discovery {
     private final long[] starts = new long[BUSY_CALLS];
     private int oldestStart;
     private long busyUntil;
-    /** How many the routes should reach. It is 0 until a server has given its name, which release 0.2.0 does not. */
+    /** How many the routes should reach. It is 0 until a server has given its name, which a proxy does not. */
     private int servers;
     private long misses;
     private long trialEndedAt;

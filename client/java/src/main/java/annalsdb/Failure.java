@@ -121,7 +121,7 @@ record Failure(String kind, String code, String message, String hint, Map<String
         return text.toStringUtf8().lines().findFirst().orElse("");
     }
 
-    /** Returns how long the server wants to be left alone. Older servers spell the detail with hyphens. */
+    /** Returns how long the server wants to be left alone. 0.3.0 also spells the detail with hyphens. */
     long requestedDelayNanos() {
         String millis = details.getOrDefault("retry_after_ms", details.getOrDefault("retry-after-ms", ""));
         return millis.matches("\\d{1,9}") ? TimeUnit.MILLISECONDS.toNanos(Long.parseLong(millis)) : 0;

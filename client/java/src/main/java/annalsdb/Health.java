@@ -3,7 +3,7 @@ package annalsdb;
 /**
  * The response to a probe.
  *
- * @param server the name of the server, or null from a proxy or release 0.2.0
+ * @param server the name of the server, or null from a proxy
  * @param servers the number of healthy peer servers in the cluster, or {@link #UNKNOWN_SERVERS}
  */
 record Health(String server, int servers, boolean isReady) {

@@ -191,7 +191,7 @@ final class LiveCore {
         var subscription = locked(() -> subscriptions.get(change.getId()));
         if (subscription == null) return;
         try {
-            subscription.warnings.add(change.getHeader());
+            subscription.warnings.add(change.getHeader().getWarningDetailsList());
             subscription.warnings.add(change.getWarningsList());
         } catch (RuntimeException | AssertionError e) {
             unsubscribe(subscription, AnnalsException.of(e));

@@ -143,7 +143,7 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
     private void accept(ReadResponse part) {
         if (part.hasHeader()) {
             header = part.getHeader();
-            warnings.add(header);
+            warnings.add(header.getWarningDetailsList());
         } else if (part.getChunk().getWarningsCount() > 0) {
             warnings.add(part.getChunk().getWarningsList());
         }

@@ -46,15 +46,6 @@ final class TxAttempt {
         }
     }
 
-    /**
-     * An earlier server drops the state of a commit, and fails to parse the empty {@code tx_data}. It has not looked up
-     * the id, which a newer server may have committed.
-     */
-    static AnnalsException commitError(AnnalsException e) {
-        boolean dropped = e.code().equals("EDN_UNEXPECTED_EOF") && e.field().equals("tx_data");
-        return dropped ? (AnnalsException) unsupported().initCause(e) : e;
-    }
-
     /** Runs a read, which calls {@link #state} and then {@link #advance}. */
     <T> T read(Supplier<T> read) {
         return whileActive(() -> {

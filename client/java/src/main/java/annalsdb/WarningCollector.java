@@ -1,6 +1,5 @@
 package annalsdb;
 
-import annalsdb.internal.ResultHeader;
 import annalsdb.internal.WarningDetail;
 import java.lang.System.Logger.Level;
 import java.util.List;
@@ -20,17 +19,6 @@ final class WarningCollector {
 
     List<Warning> found() {
         return found;
-    }
-
-    /** Servers up to 0.2.0 send only strings, and detect only one mistake. */
-    void add(ResultHeader header) {
-        if (header.getWarningDetailsCount() > 0) {
-            add(header.getWarningDetailsList());
-        } else if (header.getWarningsCount() > 0) {
-            add(header.getWarningsList().stream().map(message -> WarningDetail.newBuilder().setMessage(message)
-                .setCode("INCOMPARABLE_TYPES").setDocumentation("docs/pitfalls.md#incomparable_types").build())
-                .toList());
-        }
     }
 
     /** Reports the warnings that are new, and returns all. In strict mode, it throws the first new one. */

@@ -31,7 +31,6 @@ final class ProtocolTest {
     private static final List<?> WRITE = List.of(Annals.patch(1, Map.of("a/b", Optional.empty())));
     private static final Object CONFLICT = error("conflict", "TX_CONFLICT", "attribute", ":a/b");
     private static final Object BROKEN = Status.UNAVAILABLE.asRuntimeException(new Metadata());
-    private static final Object DROPPED = error("incorrect", "EDN_UNEXPECTED_EOF", "field", "tx_data");
     private static final Object COMMITTED = TransactResponse.newBuilder()
         .setReport(TransactionReport.newBuilder().setIncarnation(INCARNATION).setT(7)).build();
 
@@ -49,8 +48,8 @@ final class ProtocolTest {
         try (var certificates = TestServer.start()) {
             for (var test : List.<Consumer<ProtocolTest>>of(ProtocolTest::aRetryHasANewStateAndId,
                 ProtocolTest::aBrokenResultStartsOver, ProtocolTest::aFailedReadAbortsEvenIfCaught,
-                ProtocolTest::onlyOwnConflictsAreRetried, ProtocolTest::anEarlierServerIsUnsupported,
-                ProtocolTest::aResendToAnEarlierServerIsInDoubt, ProtocolTest::onlyCommittedBasesEnterTheSession,
+                ProtocolTest::onlyOwnConflictsAreRetried, ProtocolTest::aReadWithoutATokenIsUnsupported,
+                ProtocolTest::aRejectedResendIsInDoubt, ProtocolTest::onlyCommittedBasesEnterTheSession,
                 ProtocolTest::aReissuedTokenNeverGoesBackwards, ProtocolTest::anInterruptedCommitNamesItsTransaction,
                 ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
                 ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites,
@@ -182,15 +181,13 @@ final class ProtocolTest {
         fails("UNIQUE_CONFLICT", () -> db.runTransaction(ProtocolTest::readAndWrite));
     }
 
-    private void anEarlierServerIsUnsupported() {
+    private void aReadWithoutATokenIsUnsupported() {
         server.respond(row(1), trailer(""));
-        fails("UNSUPPORTED", () -> db.runTransaction(ProtocolTest::readAndWrite));
-        server.respond(trailer("a")).respond(DROPPED);
         fails("UNSUPPORTED", () -> db.runTransaction(ProtocolTest::readAndWrite));
     }
 
-    private void aResendToAnEarlierServerIsInDoubt() {
-        server.respond(trailer("a")).respond(BROKEN).respond(DROPPED);
+    private void aRejectedResendIsInDoubt() {
+        server.respond(trailer("a")).respond(BROKEN).respond(error("forbidden", "ROLE_MISSING"));
         var error = fails("UNKNOWN_OUTCOME", () -> db.runTransaction(ProtocolTest::readAndWrite));
         equal(error.hint().toString().contains("before you run it again"), true);
     }

@@ -1,7 +1,5 @@
 package annalsdb;
 
-import annalsdb.internal.ErrorDetail;
-import annalsdb.internal.SourcePlace;
 import com.google.protobuf.Any;
 import com.google.rpc.ErrorInfo;
 import io.grpc.Attributes;
@@ -30,11 +28,8 @@ final class ScriptedPool extends Pool {
     static StatusRuntimeException error(String kind, String code, String... details) {
         var info = ErrorInfo.newBuilder().setDomain("annals").setReason(code).putMetadata("anomaly", kind);
         for (int i = 0; i < details.length; i += 2) info.putMetadata(details[i], details[i + 1]);
-        var place = SourcePlace.newBuilder().setField(info.getMetadataOrDefault("field", ""));
-        info.removeMetadata("field"); // a server reports it only in the ErrorDetail
         return StatusProto.toStatusRuntimeException(com.google.rpc.Status.newBuilder()
-            .setCode(Status.Code.ABORTED.value()).addDetails(Any.pack(info.build()))
-            .addDetails(Any.pack(ErrorDetail.newBuilder().setPlace(place).build())).build());
+            .setCode(Status.Code.ABORTED.value()).addDetails(Any.pack(info.build())).build());
     }
 
     /** Adds the events of one call: messages, an error, or a Runnable that runs in between. */

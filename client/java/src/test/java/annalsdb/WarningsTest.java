@@ -5,10 +5,6 @@ import static annalsdb.Annals.lookup;
 import static annalsdb.Checks.equal;
 import static annalsdb.Checks.fails;
 
-import annalsdb.internal.ReadResponse;
-import annalsdb.internal.ResultHeader;
-import annalsdb.internal.ResultTrailer;
-import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -41,7 +37,6 @@ final class WarningsTest {
             aHandlerGetsEveryOccurrenceExceptIgnoredCodes(client);
             strictModeFailsReadsAndOneSubscription(client.withStrictWarnings().database("test"));
             aCommitNeverThrows(client.withStrictWarnings());
-            theStringsOfAnOldServerAreWarnings(server.profile());
         }
     }
 
@@ -118,16 +113,6 @@ final class WarningsTest {
         reports.add(failing.transact(data));
         equal(reports.stream().map(report -> codes(report.warnings())).toList(),
             Collections.nCopies(4, List.of("PULL_TRUNCATED")));
-    }
-
-    private static void theStringsOfAnOldServerAreWarnings(Profile profile) {
-        var header = ResultHeader.newBuilder().addAllWarnings(List.of("first", "second", "first"));
-        var server = new ScriptedPool(profile).respond(ReadResponse.newBuilder().setHeader(header).build(),
-            ReadResponse.newBuilder().setTrailer(ResultTrailer.getDefaultInstance()).build());
-        try (var client = new Client(server, Duration.ofSeconds(30))) {
-            equal(client.database("db").query(NAMES).warnings().toString(),
-                "[INCOMPARABLE_TYPES: first, INCOMPARABLE_TYPES: second]");
-        }
     }
 
     private static List<?> truncatingCall(Database db) {
