@@ -13,8 +13,8 @@ from launcher import ROOT
 
 CHART = ROOT / "deploy/helm/annals"
 APP_VERSION: str = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
-# Charts that people may have installed, as `helm package` made them. Nobody edits these.
-RELEASED = sorted(Path(__file__).with_name("released").glob("annals-*.tgz"))
+# The chart of the latest release, as `helm package` made it. A release replaces it.
+(RELEASED,) = Path(__file__).with_name("released").glob("annals-*.tgz")
 WORKLOADS = {"transactor": "StatefulSet", "peer": "Deployment"}
 
 Object = dict[str, Any]

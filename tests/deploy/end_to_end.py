@@ -137,17 +137,17 @@ def test_uninstalling(cluster: DisposableCluster) -> None:
 
 
 def test_install_the_released_chart(cluster: DisposableCluster) -> None:
-    install(cluster, RELEASED[-1], TAG_BEFORE)
+    install(cluster, RELEASED, TAG_BEFORE)
 
 
 def test_scale_out(cluster: DisposableCluster, shop: Application) -> None:
     with shop.writing():
-        scale(cluster, members=3, peers=1, chart=RELEASED[-1])
+        scale(cluster, members=3, peers=1, chart=RELEASED)
 
 
 def test_canary_and_rollback(cluster: DisposableCluster, shop: Application) -> None:
     upgrade, roll_back = runbook_blocks("Upgrade and roll back")[0].replace("VERSION", APP_VERSION).splitlines()
-    old = RELEASED[-1].stem
+    old = RELEASED.stem
     with shop.writing():
         cluster.run(f"{upgrade} --set transactor.updatePartition=2")
         cluster.settle()
@@ -160,7 +160,7 @@ def test_canary_and_rollback(cluster: DisposableCluster, shop: Application) -> N
 def test_upgrade(cluster: DisposableCluster, shop: Application) -> None:
     upgrade, _ = runbook_blocks("Upgrade and roll back")[0].replace("VERSION", APP_VERSION).splitlines()
     certificates = "kubectl get secrets -l app.kubernetes.io/name=annals -o jsonpath={..data}"
-    before, old = (cluster.shell(certificates), volumes(cluster)), RELEASED[-1].stem
+    before, old = (cluster.shell(certificates), volumes(cluster)), RELEASED.stem
     assert set(charts(cluster)) == {old}
     with shop.writing():
         cluster.run(upgrade)

@@ -3,7 +3,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals
   namespace: db
 ---
@@ -11,7 +11,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -33,7 +33,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer
   namespace: db
 spec:
@@ -52,7 +52,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-egress
   namespace: db
 spec:
@@ -77,7 +77,7 @@ kind: PersistentVolumeClaim
 metadata:
   annotations: {helm.sh/resource-policy: keep}
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-backup
   namespace: db
 spec:
@@ -89,14 +89,14 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
-  name: annals-bind-backup-ac933292
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
+  name: annals-bind-backup-4977f6e3
   namespace: db
 spec:
   template:
     metadata:
       labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -149,7 +149,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-backup
   namespace: db
 spec:
@@ -162,7 +162,7 @@ spec:
       template:
         metadata:
           labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
         spec:
           automountServiceAccountToken: false
           containers:
@@ -238,7 +238,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-self-signed
   namespace: db
 spec:
@@ -248,7 +248,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-ca
   namespace: db
 spec:
@@ -263,7 +263,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-ca
   namespace: db
 spec:
@@ -273,7 +273,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -293,7 +293,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer
   namespace: db
 spec:
@@ -313,7 +313,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-admin
   namespace: db
 spec:
@@ -330,7 +330,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-client-shop
   namespace: db
 spec:
@@ -373,7 +373,7 @@ data: {transactor.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-transactor
   namespace: db
 ---
@@ -401,7 +401,7 @@ data: {peer.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer
   namespace: db
 ---
@@ -423,7 +423,7 @@ data: {profile.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-profile
   namespace: db
 ---
@@ -431,7 +431,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer
   namespace: db
 spec:
@@ -445,7 +445,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer-headless
   namespace: db
 spec:
@@ -460,7 +460,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer
   namespace: db
 spec:
@@ -475,7 +475,7 @@ spec:
     metadata:
       annotations: {annals.internal/configuration: ca932866d3a974405919811358142fac84d50116bef5b75deae02b705dc1b705}
       labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -561,7 +561,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-peer
   namespace: db
 spec:
@@ -580,7 +580,7 @@ kind: ConfigMap
 metadata:
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-test
   namespace: db
 ---
@@ -589,7 +589,7 @@ kind: Pod
 metadata:
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-test
   namespace: db
 spec:
@@ -702,7 +702,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -718,7 +718,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -733,7 +733,7 @@ spec:
     metadata:
       annotations: {annals.internal/configuration: 924be9b4f82face6640cf7a780d97afb5cf28d10b6aabe3942796b89585eaf86}
       labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -830,7 +830,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -844,7 +844,7 @@ data: {MEMBER_1: --log-format=text, MEMBER_2: --log-format=text, MEMBER_3: --log
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-members
   namespace: db
 ---
@@ -855,7 +855,7 @@ kind: ConfigMap
 metadata:
   annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: before-hook-creation, helm.sh/hook-weight: '-2'}
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-hook-defaults
   namespace: db
 ---
@@ -864,7 +864,7 @@ kind: Job
 metadata:
   annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: 'before-hook-creation,hook-succeeded', helm.sh/hook-weight: '-1'}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
   name: annals-upgrade-check
   namespace: db
 spec:
@@ -873,7 +873,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.6.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
     spec:
       automountServiceAccountToken: false
       containers:

@@ -30,10 +30,9 @@ def files(pod: Object) -> dict[str, tuple[str, str]]:
     }
 
 
-@pytest.mark.parametrize("values", [{}, {"auth": None, "jwt": None, "audit": None}], ids=["defaults", "reused"])
-def test_by_default_an_earlier_image_knows_every_setting(values: Object) -> None:
+def test_defaults_are_left_to_the_server() -> None:
     for part in ("peer", "transactor"):
-        assert not settings(render(values), part).keys() & {"auth", "jwt", "audit"}
+        assert not settings(render(), part).keys() & {"auth", "jwt", "audit"}
 
 
 @pytest.mark.parametrize(("value", "kind"), [("jwksConfigMap", "configMap"), ("jwksSecret", "secret")])

@@ -248,12 +248,11 @@ def immutable(objects: Objects) -> dict[tuple[str, str, str], Any]:
     }
 
 
-@pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.stem)
-def test_values_of_a_released_chart_work_and_change_nothing_that_kubernetes_keeps(released: Path) -> None:
+def test_values_of_the_released_chart_work_and_change_nothing_that_kubernetes_keeps() -> None:
     changed = {"transactor": CASES["everything"]["transactor"], "backup": {"enabled": True}, "commonLabels": {"a": "b"}}
     for values in ({}, changed):
-        assert immutable(render(values, chart=released)).items() <= immutable(render(values)).items()
-    with tarfile.open(released) as archive:
+        assert immutable(render(values, chart=RELEASED)).items() <= immutable(render(values)).items()
+    with tarfile.open(RELEASED) as archive:
         text = archive.extractfile("annals/values.yaml")
         assert text and immutable(render(yaml.safe_load(text))) == immutable(render())
 
@@ -375,7 +374,7 @@ def test_hooks_require_no_object_of_the_release(rendered: dict[str, Objects]) ->
 
 
 def test_the_upgrade_check_is_on_unless_it_is_disabled() -> None:
-    assert render({"transactor": {"upgradeCheck": None}}).has("Job", "annals-upgrade-check")
+    assert render().has("Job", "annals-upgrade-check")
     assert not render({"transactor": {"upgradeCheck": False}}).hooks("pre-upgrade")
 
 

@@ -29,7 +29,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
     with control_plane(tmp_path_factory.mktemp("kubernetes")) as release:
         # A writer needs `databases`, for which the released chart does not accept `*`.
         values = "image.tag=before,clients[0].name=shop,clients[0].role=admin,peer.drainDelaySeconds=2"
-        release.shell(f"helm install annals {RELEASED[-1]} --set '{values}'")
+        release.shell(f"helm install annals {RELEASED} --set '{values}'")
         release.settle()
         yield release
 
@@ -158,7 +158,6 @@ def test_a_rollback_fails_no_call(release: Release, shop: Shop) -> None:
 
 
 def test_scaling_takes_members_in_and_out(release: Release, shop: Shop) -> None:
-    # The values that are reused are those of the released chart, which lacks the newer keys.
     with shop.at_work():
         # On the way down Helm asks the server how many there are, and runs the job that takes two out first.
         for replicas in (5, 3):

@@ -18,9 +18,8 @@ LIVE = {
 }
 
 
-@pytest.mark.parametrize("values", [{}, {"live": None}], ids=["defaults", "reused"])
-def test_defaults_are_left_to_the_server(values: Object) -> None:
-    assert not settings(render(values)).keys() & {"live", "quotas"}
+def test_defaults_are_left_to_the_server() -> None:
+    assert not settings(render()).keys() & {"live", "quotas"}
 
 
 def test_the_server_accepts_the_limits_next_to_other_quotas(tmp_path: Path) -> None:

@@ -51,7 +51,7 @@ def test_every_pod_has_the_values_of_its_section(operations: str) -> None:
 def test_earlier_values_keep_their_placement_and_backups_tolerate_the_taints(member: str) -> None:
     values = configure("transactor", "peer")
     values["job"]["member"] = member
-    for old, new in zip(render(values, chart=RELEASED[-1]).pods(), render(values).pods(), strict=True):
+    for old, new in zip(render(values, chart=RELEASED).pods(), render(values).pods(), strict=True):
         expected = {"tolerations": values["transactor"]["tolerations"]} | old["spec"]
         for key in PLACEMENT:
             assert new["spec"].get(key) == expected.get(key)

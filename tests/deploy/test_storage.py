@@ -36,7 +36,7 @@ def test_a_cache_can_have_a_claim_without_changing_the_claim_templates(part: str
 
 
 @both_servers
-@pytest.mark.parametrize("values", [{"cache": {"size": ""}}, {"cache": None}, limited("300Mi")])
+@pytest.mark.parametrize("values", [{"cache": {"size": ""}}, limited("300Mi")])
 def test_there_is_no_cache_if_it_is_disabled_or_has_no_room(part: str, values: Object) -> None:
     objects = render(BUCKET | {part: values})
     assert not cache_volumes(objects, part) and "cache" not in settings(objects, part)
@@ -49,14 +49,14 @@ def test_a_cache_in_the_configuration_is_left_as_it_is(part: str, cache: Object)
     assert not cache_volumes(objects, part) and settings(objects, part)["cache"] == cache
 
 
-def test_a_configured_folder_stays_on_the_volume_of_earlier_charts() -> None:
+def test_a_configured_folder_is_on_the_cache_volume() -> None:
     objects = render({"peer": {"cache": {"size": "1Gi"}, "config": {"cache": {"folder": "/cache/mine"}}}})
     assert {"name": "cache", "mountPath": "/cache"} in containers(template(objects, "peer"))[0]["volumeMounts"]
 
 
 @both_servers
 def test_a_pod_of_the_released_chart_can_restart_with_the_new_configuration(part: str) -> None:
-    mounts = containers(template(render(BUCKET, chart=RELEASED[-1]), part))[0]["volumeMounts"]
+    mounts = containers(template(render(BUCKET, chart=RELEASED), part))[0]["volumeMounts"]
     writable = tuple(f"{mount['mountPath']}/" for mount in mounts if not mount.get("readOnly"))
     assert settings(render(BUCKET), part)["cache"]["folder"].startswith(writable)
 

@@ -23,9 +23,8 @@ HTTP = {
 }
 
 
-@pytest.mark.parametrize("values", [{}, {"web": None, "http": None}], ids=["defaults", "reused"])
-def test_by_default_nothing_is_opened(values: Object) -> None:
-    objects = render(values)
+def test_by_default_nothing_is_opened() -> None:
+    objects = render()
     assert not settings(objects).keys() & {"web", "http"}
     assert not objects.has("Service", "annals-web") and "7090" not in json.dumps(objects.of("Deployment"))
 

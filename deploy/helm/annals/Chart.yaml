@@ -2,7 +2,7 @@ apiVersion: v2
 name: annals
 description: An immutable, time-aware Datalog database for clusters
 type: application
-version: 0.6.0
+version: 0.7.0
 appVersion: 0.3.0
 kubeVersion: ">=1.28.0-0"
 keywords: [database, datalog, raft, immutable]

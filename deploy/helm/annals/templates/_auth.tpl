@@ -1,6 +1,6 @@
-{{/* Key pairs and JWTs. Their values are missing after `--reuse-values` from an earlier chart. */}}
+{{/* Key pairs and JWTs. */}}
 
-{{/* The tables `auth` and `jwt`, as JSON. Defaults are omitted, so that the chart also runs an earlier image. */}}
+{{/* The tables `auth` and `jwt`, as JSON. Defaults are left to the server. */}}
 {{- define "annals.auth.settings" -}}
 {{- if or (.Values.peer.config.auth).pairs (hasKey .Values.peer.config "auth.pairs") }}
 {{- fail "peer.config.auth.pairs would put secrets in a ConfigMap; use auth.pairsSecret" }}
@@ -12,8 +12,8 @@
 {{- fail "auth.pairsSecret requires peer.config.databases, because a pair can write to every served database; [\"*\"] stands for all" }}
 {{- end }}
 {{- $auth := dict }}
-{{- if (.Values.auth).pairsSecret }}{{ $_ := set $auth "pairs_file" "pairs" }}{{ end }}
-{{- $seconds := (.Values.auth).staleAfterSeconds | default 30 | int }}
+{{- if .Values.auth.pairsSecret }}{{ $_ := set $auth "pairs_file" "pairs" }}{{ end }}
+{{- $seconds := .Values.auth.staleAfterSeconds | int }}
 {{- if ne $seconds 30 }}{{ $_ := set $auth "stale_after_ms" (mul $seconds 1000) }}{{ end }}
 {{- $settings := dict }}
 {{- with $auth }}{{ $_ := set $settings "auth" . }}{{ end }}
@@ -23,9 +23,9 @@
 
 {{/* The table `jwt`, as JSON. */}}
 {{- define "annals.jwt" -}}
-{{- $jwt := include "annals.jwt.issuer" (.Values.jwt | default dict) | fromJson }}
+{{- $jwt := include "annals.jwt.issuer" .Values.jwt | fromJson }}
 {{- $named := list }}
-{{- range (.Values.jwt).issuers }}{{ $named = append $named (include "annals.jwt.issuer" . | fromJson) }}{{ end }}
+{{- range .Values.jwt.issuers }}{{ $named = append $named (include "annals.jwt.issuer" . | fromJson) }}{{ end }}
 {{- with $named }}{{ $_ := set $jwt "issuers" . }}{{ end }}
 {{- toJson $jwt }}
 {{- end }}
@@ -63,7 +63,7 @@
 
 {{/* The sources that a peer server's projected volume has for these settings. */}}
 {{- define "annals.auth.sources" -}}
-{{- with (.Values.auth).pairsSecret }}
+{{- with .Values.auth.pairsSecret }}
 - secret:
     name: {{ quote . }}
     items: [{key: pairs, path: pairs}]
@@ -72,7 +72,7 @@
 {{- end }}
 
 {{- define "annals.jwt.sources" -}}
-{{- range prepend ((.Values.jwt).issuers | default list) (.Values.jwt | default dict) }}
+{{- range prepend (.Values.jwt.issuers | default list) .Values.jwt }}
 {{- $suffix := empty .name | ternary "" (print "-" .name) }}
 {{- range $kind, $name := dict "configMap" .jwksConfigMap "secret" .jwksSecret }}
 {{- with $name }}

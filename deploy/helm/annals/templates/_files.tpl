@@ -29,15 +29,11 @@
   "health_listen" (printf "%s:7080" .Values.listenHost)
   "tls" (dict "ca" "ca.crt" "cert" "tls.crt" "key" "tls.key") }}
 {{- with .Values.store.url }}{{ $_ := set $server "store" . }}{{ end }}
-{{- if (.Values.tracing).endpoint }}
-{{- $tracing := dict }}
-{{- range $value, $key := dict "endpoint" "endpoint" "protocol" "protocol" "sampleRatio" "sample_ratio" "forcedPerSecond" "forced_per_second" }}
-{{- /* Values are missing after `--reuse-values` from an earlier chart. */}}
-{{- if hasKey $.Values.tracing $value }}{{ $_ := set $tracing $key (get $.Values.tracing $value) }}{{ end }}
+{{- with .Values.tracing }}
+{{- $tracing := dict "endpoint" .endpoint "protocol" .protocol "sample_ratio" .sampleRatio "forced_per_second" .forcedPerSecond }}
+{{- if .endpoint }}{{ $_ := set $server "tracing" $tracing }}{{ end }}
 {{- end }}
-{{- $_ := set $server "tracing" $tracing }}
-{{- end }}
-{{- $level := dig "level" "admin" (.Values.audit | default dict) | default "off" }}
+{{- $level := .Values.audit.level | default "off" }}
 {{- if ne $level "admin" }}{{ $_ := set $server "audit" (dict "level" $level) }}{{ end }}
 {{- toJson $server }}
 {{- end }}
@@ -51,7 +47,7 @@
   "rejoin" true
   "enroll" true
   "members" (include "annals.members" . | fromJsonArray) }}
-{{- with and (.Values.jwt).onTransactors (include "annals.jwt" . | fromJson) }}{{ $_ := set $own "jwt" . }}{{ end }}
+{{- with and .Values.jwt.onTransactors (include "annals.jwt" . | fromJson) }}{{ $_ := set $own "jwt" . }}{{ end }}
 {{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own
   (include "annals.cache.settings" (dict "root" . "component" "transactor") | fromJson) (deepCopy .Values.transactor.config)) }}
 {{- end }}
@@ -68,10 +64,10 @@
   (include "annals.web.settings" . | fromJson) (include "annals.live.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
 {{- end }}
 
-{{/* The tables `live` and `quotas`, as JSON. Defaults are omitted, so that the chart also runs an earlier image. */}}
+{{/* The tables `live` and `quotas`, as JSON. Defaults are left to the server. */}}
 {{- define "annals.live.settings" -}}
-{{- $live := .Values.live | default dict }}
-{{- $each := $live.perPrincipal | default dict }}
+{{- $live := .Values.live }}
+{{- $each := $live.perPrincipal }}
 {{- $tables := dict
   "live" (dict "subscriptions" $live.subscriptions "memory" $live.memory "rows" $live.rows "reads" $live.reads "timeout_ms" $live.timeoutMs)
   "quotas" (dict "subscriptions" $each.subscriptions "subscription_memory" $each.memory) }}

@@ -201,7 +201,7 @@ containers:
       {{- with and (eq .identity "peer") (print (include "annals.auth.sources" .root) (include "annals.web.sources" .root)) }}
       {{- trim . | nindent 6 }}
       {{- end }}
-      {{- with and (eq .identity "transactor") (.root.Values.jwt).onTransactors (include "annals.jwt.sources" .root) }}
+      {{- with and (eq .identity "transactor") .root.Values.jwt.onTransactors (include "annals.jwt.sources" .root) }}
       {{- trim . | nindent 6 }}
       {{- end }}
       {{- with .root.Values.store.caConfigMap }}

@@ -34,13 +34,12 @@ exceeds its ephemeral-storage limit, and under disk pressure one that exceeds it
 {{- $spilled := ternary (include "annals.bytes" (dig "spill" $spill $queries)) 0 $spills }}
 {{- $logs := 268435456 }}
 
-{{- /* The values are missing after `--reuse-values` from an earlier chart. */}}
-{{- $cache := merge (deepCopy ($part.cache | default dict)) (dict "size" "" "volume" "emptyDir") }}
+{{- $cache := deepCopy (required (printf "%s.cache is missing; upgrade with --reset-then-reuse-values instead of --reuse-values" .component) $part.cache) }}
 {{- $onNode := eq $cache.volume "emptyDir" }}
 {{- $settings := $config.cache | default dict }}
 {{- /*
 During a rollout, a pod without this volume can restart with the new ConfigMap, and can then write only under /tmp.
-A folder in `config` may rely on the path of earlier charts.
+A folder in `config` is expected under /cache.
 */}}
 {{- $_ := set $cache "path" (ternary "/tmp/cache" "/cache" (empty (pick $settings "folder" "dir"))) }}
 {{- if eq $cache.size "auto" }}

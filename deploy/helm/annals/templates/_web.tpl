@@ -1,9 +1,9 @@
-{{/* The HTTP API and the web listener. Their values are missing after `--reuse-values` from an earlier chart. */}}
+{{/* The HTTP API and the web listener. */}}
 
-{{/* The tables `web` and `http`, as JSON. Defaults are omitted, so that the chart also runs an earlier image. */}}
+{{/* The tables `web` and `http`, as JSON. Defaults are left to the server. */}}
 {{- define "annals.web.settings" -}}
 {{- $settings := dict }}
-{{- if (.Values.web).enabled }}
+{{- if .Values.web.enabled }}
 {{- $web := ternary (dict "allow_plaintext" true) (dict "cert" "web.crt" "key" "web.key") (empty .Values.web.tlsSecret) }}
 {{- if .Values.web.console }}{{ $_ := set $web "console" true }}{{ end }}
 {{- with .Values.web.idleTimeoutSeconds }}{{ $_ := set $web "idle_timeout_seconds" . }}{{ end }}
@@ -23,7 +23,7 @@
 
 {{/* The source that a peer server's projected volume has for the web listener's certificate. */}}
 {{- define "annals.web.sources" -}}
-{{- with and (.Values.web).enabled .Values.web.tlsSecret }}
+{{- with and .Values.web.enabled .Values.web.tlsSecret }}
 - secret:
     name: {{ quote . }}
     items: [{key: tls.crt, path: web.crt}, {key: tls.key, path: web.key}]

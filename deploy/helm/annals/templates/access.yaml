@@ -44,7 +44,7 @@ spec:
       from:
         {{- toYaml (concat (list $own) .) | nindent 8 }}
       {{- end }}
-    {{- if ($.Values.web).enabled }}
+    {{- if $.Values.web.enabled }}
     - ports: [{port: web}]
       {{- with .web }}
       from:
@@ -76,7 +76,7 @@ spec:
     - ports: [{port: 7101}, {port: 7071}]
       to:
         - {{- toYaml $own | nindent 10 }}
-    {{- $destinations := list (list ($.Values.tracing).endpoint .collector) }}
+    {{- $destinations := list (list $.Values.tracing.endpoint .collector) }}
     {{- range include "annals.jwt.urls" $ | fromJsonArray }}
     {{- $destinations = append $destinations (list . $.Values.networkPolicy.identityProvider) }}
     {{- end }}

@@ -1,4 +1,4 @@
-{{- with (.Values.job).args }}
+{{- with .Values.job.args }}
 {{- $me := dict "root" $ "name" "job" "component" "operation" "member" $.Values.job.member }}
 {{- $member := $.Values.job.member }}
 {{- $claims := dict "backups" (include "annals.backupClaim" $) "member" (and $member (printf "data-%s" $member)) }}

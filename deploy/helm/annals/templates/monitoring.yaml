@@ -19,7 +19,7 @@ spec:
       relabelings:
         - {targetLabel: annals, replacement: {{ include "annals.fullname" $ }}}
 {{- end }}
-{{- if (.podMonitor).enabled }}
+{{- if .podMonitor.enabled }}
 {{- if .serviceMonitor.enabled }}
 {{- fail "monitoring: enable either serviceMonitor or podMonitor; with both, every pod would be counted twice" }}
 {{- end }}
@@ -50,7 +50,7 @@ metadata:
 spec:
   {{- $rules := $.Files.Get "files/alerts.yaml" }}
   {{- /* The chart's monitors set known labels, so the alert can fire for this release even if it has no targets. */}}
-  {{- if or .serviceMonitor.enabled (.podMonitor).enabled }}
+  {{- if or .serviceMonitor.enabled .podMonitor.enabled }}
   {{- $own := printf "absent(annals_raft_is_leader{namespace=%q, annals=%q})" (include "annals.namespace" $) (include "annals.fullname" $) }}
   {{- $rules = replace "on () absent(annals_raft_is_leader)" $own $rules }}
   {{- end }}

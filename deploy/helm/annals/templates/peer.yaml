@@ -63,7 +63,7 @@ spec:
           ports:
             - {name: grpc, containerPort: 7071}
             - {name: health, containerPort: 7080}
-            {{- if (.Values.web).enabled }}
+            {{- if .Values.web.enabled }}
             - {name: web, containerPort: 7090}
             {{- end }}
           resources:

@@ -3,7 +3,7 @@ Runs `annals cluster relocate` on the volume of each member. These are Jobs rath
 command fails on an empty volume and must not keep that member from starting. They run before the release is installed,
 so that no member starts with the addresses of the original cluster, and therefore use no other object of the release.
 */}}
-{{- if (.Values.job).relocate }}
+{{- if .Values.job.relocate }}
 {{- /* All members, because those that joined later are not in the configuration of the transactors. */}}
 {{- $members := list }}
 {{- range $ordinal := until (int .Values.transactor.replicas) }}

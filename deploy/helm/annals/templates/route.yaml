@@ -1,4 +1,4 @@
-{{- with (.Values.peer.route).parentRefs }}
+{{- with .Values.peer.route.parentRefs }}
 {{- /* Use the newest API version that the cluster supports. */}}
 {{- $version := "v1" }}
 {{- range list "v1alpha2" "v1alpha3" "v1" }}

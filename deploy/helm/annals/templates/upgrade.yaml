@@ -4,8 +4,7 @@
 {{- $installed := lookup "apps/v1" "StatefulSet" (include "annals.namespace" .) $name }}
 {{- $replicas := dig "spec" "replicas" 0 $installed | int }}
 {{- $ready := dig "status" "readyReplicas" 0 $installed | int }}
-{{- /* The value is missing after `--reuse-values` from an earlier chart. */}}
-{{- $check := ne (toString $part.upgradeCheck) "false" }}
+{{- $check := $part.upgradeCheck }}
 {{- $shrink := or (eq $part.removeMembers "always")
   (and (eq $part.removeMembers "auto") .Release.IsUpgrade (gt $replicas (int $part.replicas))) }}
 {{- $maxMembers := 7 }}

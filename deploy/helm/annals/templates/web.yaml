@@ -1,8 +1,8 @@
-{{- $web := .Values.web | default dict }}
+{{- $web := .Values.web }}
 {{- $me := dict "root" . "name" "web" "component" "peer" }}
 {{- $service := printf "%s-web" (include "annals.fullname" .) }}
-{{- $type := ($web.service).type | default "ClusterIP" }}
-{{- if and (or ($web.ingress).enabled ($web.route).parentRefs) (not (and $web.enabled $web.hostNames)) }}
+{{- $type := $web.service.type }}
+{{- if and (or $web.ingress.enabled $web.route.parentRefs) (not (and $web.enabled $web.hostNames)) }}
 {{- fail "web.ingress and web.route require web.enabled=true and web.hostNames" }}
 {{- end }}
 {{- if and $web.console (not $web.enabled) }}
@@ -12,7 +12,7 @@
 {{- if and (eq $type "LoadBalancer") (not $web.tlsSecret) }}
 {{- fail "web.service.type=LoadBalancer requires web.tlsSecret, because credentials would otherwise be sent in plain text" }}
 {{- end }}
-{{- $hasProxy := or ($web.ingress).enabled ($web.route).parentRefs (.Values.networkPolicy).web }}
+{{- $hasProxy := or $web.ingress.enabled $web.route.parentRefs .Values.networkPolicy.web }}
 {{- if and (eq $type "NodePort") (not $web.tlsSecret) (not $hasProxy) }}
 {{- fail "web.service.type=NodePort requires web.tlsSecret, or a proxy in web.ingress, web.route or networkPolicy.web" }}
 {{- end }}
@@ -20,7 +20,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "annals.metadata" (merge (dict "annotations" ($web.service).annotations) $me) | nindent 2 }}
+  {{- include "annals.metadata" (merge (dict "annotations" $web.service.annotations) $me) | nindent 2 }}
 spec:
   type: {{ $type }}
   ipFamilyPolicy: PreferDualStack
@@ -30,7 +30,7 @@ spec:
     {{- /* With `https`, an Azure load balancer would send health probes that do not support TLS 1.3. */}}
     {{- $protocol := ternary "tcp" (ternary "http" "https" (empty $web.tlsSecret)) (eq $type "LoadBalancer") }}
     - {name: web, port: 7090, targetPort: web, appProtocol: {{ $protocol }}}
-{{- if ($web.ingress).enabled }}
+{{- if $web.ingress.enabled }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -57,7 +57,7 @@ spec:
               service: {name: {{ $service }}, port: {name: web}}
     {{- end }}
 {{- end }}
-{{- with ($web.route).parentRefs }}
+{{- with $web.route.parentRefs }}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
@@ -70,7 +70,7 @@ spec:
   rules:
     - backendRefs:
         - {name: {{ $service }}, port: 7090}
-      {{- with dig "timeout" "0s" $web.route }}
+      {{- with $web.route.timeout }}
       timeouts: {request: {{ quote . }}}
       {{- end }}
 {{- end }}
