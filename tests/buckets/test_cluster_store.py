@@ -4,6 +4,7 @@ import ssl
 import urllib.request
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -130,3 +131,21 @@ def test_a_backup_is_restored_into_a_new_cluster_on_an_empty_prefix(tmp_path: Pa
         run("transact", "things", input='[{:db/doc "after the restore"}]')
         run("backup", "things", later)
         assert run("--store", later, "log", "things") == run("log", "things") != expected
+
+
+def test_a_bucket_of_an_earlier_release_gets_the_rules_only_once_it_is_marked_private(tmp_path: Path) -> None:
+    with bucket(Faults()) as store, store.cluster(tmp_path) as cluster:
+        frozen, backup = ROOT / "tests/compatibility/format-12/backup", replace(store, url=f"{store.url}-backup")
+        for file in frozen.rglob("*"):
+            if file.is_file():
+                assert backup.create_object(str(file.relative_to(frozen)), file.read_bytes()) == 200
+        cluster.annals("restore", "--all", backup.url, "--access", "none")
+        # Without rules, there is nothing to expose.
+        cluster.annals("backup", "--all", backup.url)
+        cluster.annals("access", "cert", "revoke", "abc123", "--force")
+        for command in ("backup", "--all"), ("clone", "cluster"), ("follow", "cluster"):
+            rejected = cluster.run(*command, backup.url)
+            assert rejected.returncode != 0
+            assert b"annals backup mark-private" in rejected.stderr
+        cluster.annals("backup", "mark-private", backup.url)
+        cluster.annals("backup", "--all", backup.url)

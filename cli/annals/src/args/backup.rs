@@ -43,9 +43,11 @@ pub enum BackupCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// State that only operators can read a backup of release 0.3.0 or earlier, so that it may get the access rules
+    /// Allow access rules in a bucket that has a backup of release 0.3.0 or earlier
+    ///
+    /// Run it only if no reader of the databases can read the bucket.
     MarkPrivate {
-        /// The directory or URL of the backup
+        /// The URL of the backup
         #[arg(value_name = "LOCATION")]
         location: String,
     },

@@ -30,7 +30,7 @@ pub struct Manifest {
     pub(super) log_index: Option<u64>,
     /// False if data has been copied since without its access rules, which may have changed.
     pub rules_are_current: bool,
-    /// Whether an earlier release has created the backup, and it is not known to be private since. Readers may reach it.
+    /// Whether an earlier release has created the backup in a bucket that is not known to be private.
     pub(super) may_be_served: bool,
     /// By incarnation, in hexadecimal.
     pub(super) databases: BTreeMap<String, DatabaseRecord>,

@@ -69,7 +69,9 @@ impl Recorder {
     pub fn record(self, mut inventory: Inventory, plan: &CopyPlan) -> Result<(), Error> {
         Succession::new(&self.location, &self.manifest, &self.stored, &inventory).expect_related()?;
         let mut manifest = self.manifest.clone();
-        manifest.may_be_served |= manifest == Manifest::default() && !self.stored.is_empty();
+        let is_of_earlier_release = manifest == Manifest::default() && !self.stored.is_empty();
+        let is_bucket = annals_store::directory(&self.location.url()).is_none();
+        manifest.may_be_served |= is_of_earlier_release && is_bucket;
         manifest.identify(&mut inventory);
         let is_newer = self.is_newer(&manifest, &inventory)?;
         if plan.is_of_all {

@@ -1,9 +1,8 @@
 //! Keeps the access rules out of a backup that readers may reach.
 //!
-//! Releases up to 0.3.0 stored no rules, and their manual recommended serving a backup to readers. Nothing in a bucket or
-//! in an open directory shows whether it is served, so the operator must state once that it is not. All calls block.
-
-use std::os::unix::fs::MetadataExt;
+//! Releases up to 0.3.0 stored no rules, and their manual recommended serving a backup to readers. Nothing in a bucket shows
+//! whether it is served, so the operator must state once that it is not. In a directory, the manifest is a private file.
+//! All calls block.
 
 use annals_client::{Code, Error};
 use annals_store::Location;
@@ -12,17 +11,9 @@ use super::location;
 use super::manifest::Manifest;
 use super::restore_rules::has_entries;
 
-/// The permission bits of other users.
-const OTHERS: u32 = 0o007;
-
 impl Manifest {
     /// Fails if this manifest would expose access rules in `location`.
-    pub(super) fn expect_private(&mut self, location: &Location) -> Result<(), Error> {
-        let directory = annals_store::directory(&location.url());
-        let metadata = directory.and_then(|dir| std::fs::metadata(dir).ok());
-        if metadata.is_some_and(|metadata| metadata.mode() & OTHERS == 0) {
-            self.may_be_served = false;
-        }
+    pub(super) fn expect_private(&self, location: &Location) -> Result<(), Error> {
         if !self.may_be_served || !self.rules.values().any(|rules| has_entries(&rules.export)) {
             return Ok(());
         }

@@ -180,7 +180,8 @@ fn a_cascade_leaves_no_part_of_a_row() {
         ("[:db/retract 4 :n/text]", "ok"),
         (r#"{:db/id "annals.tx" :n/plain 3}"#, "ok"),
         (r#"{:db/id 3 :n/cascade 2 :n/text "x"} [:db/add 4 :n/text "x"] {:n/plain 5}"#, "ok"),
-        (r#"[:db/add 1 :n/text "x"] {:n/plain 1}"#, "ok"),
+        (r#"[:db/add 1 :n/text "x"] {:n/plain 1}"#, "DATOMS_CONFLICT"),
+        (r#"[:db/revive 1] [:db/add 1 :n/text "x"] {:n/plain 1}"#, "ok"),
     ] {
         for text in [format!("[{write} [:db/retractEntity 1]]"), format!("[[:db/retractEntity 1] {write}]")] {
             assert_eq!(outcome(&world, &text), expected, "{text}");

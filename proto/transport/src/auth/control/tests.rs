@@ -130,8 +130,8 @@ fn stale_rules_stop_every_client_except_an_admin_certificate_in_a_recovery() {
         bearers.into_iter().chain(holders).map(|principal| code(principal.and_then(open))).collect::<Vec<_>>()
     };
     let stale = Some(Code::AccessStale);
-    for path in [QUERY, TRANSACT] {
-        assert_eq!(outcomes(path), [stale, stale, stale, stale, stale, stale, None], "{path}");
+    for (path, for_node) in [(QUERY, stale), (TRANSACT, None)] {
+        assert_eq!(outcomes(path), [stale, stale, stale, stale, stale, stale, for_node], "{path}");
     }
     for path in ["/annals.v1.AdminService/Status", "/annals.v1.QueryService/Log"] {
         assert_eq!(outcomes(path), [stale, stale, stale, stale, stale, None, None], "{path}");

@@ -111,31 +111,15 @@ fn a_cluster_that_was_restored_from_a_survivor_continues_the_regular_backup() {
 }
 
 #[test]
-fn a_backup_of_an_earlier_release_gets_the_rules_only_if_it_is_private() {
+fn an_open_directory_of_an_earlier_release_gets_the_rules_in_a_private_file() {
     let folder = Folder::serving(&[]);
     folder.create("shop", DATA);
-    let set_mode = |name: &str, mode| {
-        fs::set_permissions(folder.file(name), fs::Permissions::from_mode(mode)).expect("it is ours");
-    };
-    for name in ["closed", "marked"] {
-        folder.ok(&["backup", "--all", name]);
-        remove_manifest(Path::new(&folder.file(name)));
-        set_mode(name, 0o755);
-    }
-    // Without rules, there is nothing to expose.
-    folder.ok("backup --all marked");
+    folder.ok("backup --all backup");
+    remove_manifest(Path::new(&folder.file("backup")));
+    fs::set_permissions(folder.file("backup"), fs::Permissions::from_mode(0o755)).expect("it is ours");
     folder.ok("access cert revoke abc123 --force");
-    folder.ok("backup shop closed");
-    for name in ["closed", "marked"] {
-        for command in [["backup", "--all"], ["clone", "cluster"], ["follow", "cluster"]] {
-            folder.fails(&[command[0], command[1], name], "annals backup mark-private");
-        }
-        assert!(!folder.read(&format!("{name}/annals-manifest")).contains("abc123"));
-    }
-    set_mode("closed", 0o750);
-    folder.ok("backup mark-private marked");
-    for name in ["closed", "marked"] {
-        folder.ok(&["backup", "--all", name]);
-        assert!(folder.read(&format!("{name}/annals-manifest")).contains("abc123"));
-    }
+    folder.ok("backup --all backup");
+    assert!(folder.read("backup/annals-manifest").contains("abc123"));
+    let manifest = fs::metadata(folder.file("backup/annals-manifest")).expect("it has been read");
+    assert_eq!(manifest.permissions().mode() & 0o007, 0);
 }
