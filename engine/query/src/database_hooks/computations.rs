@@ -70,6 +70,7 @@ fn distinguishing_columns(update: &TemplateUpdate, all: &[TemplateUpdate], rows:
     }
     if has_one_holder && agree_on(rows, &columns) {
         // It is not a counter if each row applies the same operand to another entity.
+        columns.extend(&update.recipients);
         for other in update.counterparts.iter().map(|at| &all[*at]) {
             columns.extend(other.holders.iter().chain(&other.sources));
         }

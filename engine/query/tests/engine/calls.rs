@@ -57,6 +57,29 @@ const FUNCTIONS: &str = r#"[
   :db/fn {:params [[[?from ?to ?amount]]]
           :where [[?from :account/balance ?a] [(- ?a ?amount) ?a2] [?to :account/balance ?b] [(+ ?b ?amount) ?b2]]
           :tx [{:db/id ?from :account/balance ?a2} {:db/id ?to :account/balance ?b2}]}}
+ {:db/ident :f/pay-by-calls
+  :db/fn {:params [?from [?to ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:f/add ?to ?x]]}}
+ {:db/ident :f/pay-constant
+  :db/fn {:params [?from [?to ...]]
+          :where [[?from :account/balance ?a] [(- ?a 30) ?a2] [?to :account/balance ?b] [(+ ?b 30) ?b2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:db/add ?to :account/balance ?b2]]}}
+ {:db/ident :f/pay-by-lines
+  :db/fn {:params [?from [?to ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2] [(dec ?x) ?net]]
+          :tx [[:db/add ?from :account/balance ?a2] {:line/account ?to :line/amount ?net}]}}
+ {:db/ident :f/number-lines
+  :db/fn {:params [?counter [?to ...] ?step] :where [[?counter :account/balance ?n] [(+ ?n ?step) ?next]]
+          :tx [[:db/add ?counter :account/balance ?next] {:line/account ?to :line/amount ?next}]}}
+ {:db/ident :f/each-map
+  :db/fn {:params [[?t ...]] :where [[(get ?t :from) ?from] [(get ?t :to) ?to] [(get ?t :amount) ?x]]
+          :tx [[:f/transfer ?from ?to ?x]]}}
+ {:db/ident :f/post-by-calls
+  :db/fn {:where [[?l :line/account ?e] [?l :line/amount ?x]] :tx [[:f/add ?e ?x]]}}
+ {:db/ident :f/tag-by-lines :db/fn {:where [[?l :line/account ?e]] :tx [[:f/tag ?e]]}}
+ {:db/ident :f/count-once
+  :db/fn {:params [?no] :where [[?e :account/no ?no] [?l :line/account ?e]]
+          :tx [[:db/add ?l :line/amount 0] [:f/add ?e 1]]}}
+ {:db/ident :f/add-by-keys :db/fn {:params [[?no ...]] :where [[?e :account/no ?no]] :tx [[:f/add ?e 1]]}}
  {:db/ident :f/visits
   :db/fn {:params [[?no ...]] :where [[?e :account/no ?no] [?e :account/balance ?n] [(inc ?n) ?m]] :tx [[:f/set ?e ?m]]}}
  {:db/ident :f/charge-both
@@ -214,6 +237,33 @@ fn rows_are_told_apart_however_the_query_finds_them() {
     for forms in
         ["[:f/each [[1 2 30] [3 4 30]]]", "[:f/pay 1 [2] 30]", "[:f/revise [5 6]]", "[:f/add-at 1 4]"]
     {
+        commit(&db.fork(), &format!("[{forms}]"));
+    }
+}
+
+#[test]
+fn rows_are_told_apart_when_they_pass_their_operands_on() {
+    let db = commit(&bank(), "[{:line/account 5 :line/amount 1}]");
+    for forms in [
+        "[:f/pay-by-calls 1 [2 3] 30]",
+        "[:f/pay-constant 1 [2 3]]",
+        "[:f/pay-by-lines 1 [2 3] 30]",
+        "[:f/pay-by-lines 1 [2 2] 30]",
+        "[:f/each-map [{:from 1 :to 2 :amount 30 :ref 1} {:from 1 :to 2 :amount 30 :ref 2}]]",
+        "[:f/post-by-calls]",
+        "[:f/add-by-keys [1 1]]",
+    ] {
+        assert_eq!(rejection(&db, forms).code_info().name, "CALL_CONFLICT", "{forms}");
+    }
+    for forms in [
+        "[:f/pay-by-calls 1 [2] 30]",
+        "[:f/pay-constant 1 [2]]",
+        "[:f/number-lines 1 [2 3] 10]",
+        "[:f/each-map [{:from 1 :to 2 :amount 30} {:from 3 :to 4 :amount 30}]]",
+        "[:f/tag-by-lines]",
+        "[:f/count-once 5]",
+        "[:f/add-by-keys [1 2]]",
+    ] {
         commit(&db.fork(), &format!("[{forms}]"));
     }
 }

@@ -4,6 +4,7 @@
 //! tells such rows apart. The transaction decides whether they collide.
 
 mod positions;
+mod recipients;
 mod routes;
 
 use annals_edn::{Edn, Keyword, Node, Symbol};
@@ -29,8 +30,10 @@ pub(crate) struct TemplateUpdate {
     pub(crate) sources: Vec<usize>,
     /// how the query arrives at the holders
     pub(crate) routes: Vec<Route>,
-    /// the indexes of the updates that share an operand with this one, as a debit does with its credits
+    /// the indexes of the updates that share an operand or the attribute with this one, as a debit does with its credits
     pub(crate) counterparts: Vec<usize>,
+    /// the entities to which other forms pass one of the operands, and their positions in lists
+    pub(crate) recipients: Vec<usize>,
 }
 
 /// The clauses of a `:where`, by what they bind.
@@ -84,6 +87,7 @@ impl TemplateUpdate {
             sources,
             routes: Vec::new(),
             counterparts: Vec::new(),
+            recipients: Vec::new(),
         }
     }
 }
@@ -175,11 +179,15 @@ impl<'a> DataFlow<'a> {
                         holders.iter().flat_map(|holder| self.routes(holder, &template, columns)).collect();
                     let [holders, sources] = [holders, sources]
                         .map(|vars| vars.into_iter().map(|var| column_of(var, columns)).collect());
-                    inputs.push(self.given_operands(&operands, attribute.as_ref()));
+                    let given = self.given_operands(&operands, attribute.as_ref());
+                    let recipients = self.recipients(forms, &operands, &given);
+                    let recipients = recipients.iter().map(|var| column_of(var, columns)).collect();
+                    inputs.push(given);
                     updates.push(TemplateUpdate {
                         holders,
                         sources,
                         routes,
+                        recipients,
                         ..TemplateUpdate::new(at, attribute, value)
                     });
                 }
@@ -187,25 +195,55 @@ impl<'a> DataFlow<'a> {
             updates.extend(self.repeated_call(at, form, columns));
             inputs.resize(updates.len(), Vec::new());
         }
+        let attributes = Vec::from_iter(updates.iter().map(|update| update.attribute.clone()));
         for (at, update) in updates.iter_mut().enumerate() {
-            let shares_operand =
-                |other: &usize| *other != at && inputs[*other].iter().any(|it| inputs[at].contains(it));
-            update.counterparts = (0..inputs.len()).filter(shares_operand).collect();
+            let is_counterpart = |other: &usize| {
+                // The amount of a transfer can be a constant, so that the attribute is all that they share.
+                let shares_attribute = attributes[at].is_some() && attributes[*other] == attributes[at];
+                let shares_operand = inputs[*other].iter().any(|it| inputs[at].contains(it));
+                *other != at && (shares_attribute || shares_operand)
+            };
+            update.counterparts = (0..inputs.len()).filter(is_counterpart).collect();
         }
         updates
     }
 
-    /// If `form` is a call with values from a list, equal elements result in one call, which may be an update.
+    /// If `form` is a call, rows with equal arguments from different elements or entities result in one call, which may be
+    /// an update.
     fn repeated_call(&self, at: usize, form: &Edn, columns: &mut Vec<Symbol>) -> Option<TemplateUpdate> {
-        let operation = form.as_seq()?.first()?;
-        if operation.as_keyword().is_some_and(|name| matches!(name.namespace(), Some("db" | "db.fn"))) {
+        if !is_nested_call(form) {
             return None;
         }
-        let vars = variables_of(form);
-        let sources = Vec::from_iter(
-            vars.iter().filter_map(|var| self.position_of(var)).map(|it| column_of(it, columns)),
-        );
+        let (arguments, mut operands) = (variables_of(form), Operands::default());
+        for argument in &arguments {
+            if !self.is_joined_with_scalar(argument) {
+                self.trace(argument, &[], &mut operands);
+                operands.subjects.push(argument);
+            }
+        }
+        let mut origins = self.origins(&operands, None).concat();
+        origins.retain(|var| !arguments.contains(var));
+        let sources = Vec::from_iter(origins.into_iter().map(|var| column_of(var, columns)));
         Some(TemplateUpdate { sources: sources.clone(), ..TemplateUpdate::new(at, None, *sources.first()?) })
+    }
+
+    /// Whether one pattern finds `var` from a single argument. The other patterns that have it are then only conditions.
+    fn is_joined_with_scalar(&self, var: &Symbol) -> bool {
+        let is_scalar = |other: &Symbol| self.param_of(other).is_some() && self.position_of(other).is_none();
+        let finds_it = |lookup: &Lookup<'_>| match lookup.entity {
+            Some(entity) if entity == var => is_scalar(lookup.value),
+            Some(entity) => lookup.value == var && is_scalar(entity),
+            None => false,
+        };
+        self.list_positions(var).is_empty() && self.lookups.iter().any(finds_it)
+    }
+
+    /// The positions of the list elements that name `entity`, directly or by a key. Two of them can name the same one.
+    fn list_positions(&self, entity: &Symbol) -> Vec<&Symbol> {
+        let keys = self.lookups.iter().filter(|lookup| lookup.entity == Some(entity));
+        let mut positions = Vec::from_iter(keys.filter_map(|lookup| self.position_of(lookup.value)));
+        positions.extend(self.position_of(entity));
+        positions
     }
 
     /// The parameters and the stored values among `operands`, apart from the old value of `attribute`.
@@ -260,11 +298,8 @@ impl<'a> DataFlow<'a> {
             if is_old_value { &mut holders } else { &mut sources }.extend(lookup.entity);
         }
         sources.retain(|var| !holders.contains(var));
-        // Two elements of a list can name the same entity, directly or by a key.
         for entity in [holders.clone(), sources.clone()].concat() {
-            let keys =
-                self.lookups.iter().filter(|lookup| lookup.entity == Some(entity)).map(|lookup| lookup.value);
-            sources.extend(keys.chain([entity]).filter_map(|var| self.position_of(var)));
+            sources.extend(self.list_positions(entity));
         }
         // A parameter is the same in all rows, or else its position stands for it.
         [holders, sources].map(|vars| vars.into_iter().filter(|var| self.param_of(var).is_none()).collect())
@@ -286,6 +321,12 @@ impl Operands<'_> {
             None => read,
         }
     }
+}
+
+/// Whether `form` calls a stored function.
+fn is_nested_call(form: &Edn) -> bool {
+    let Some([operation, ..]) = form.as_seq() else { return false };
+    operation.as_keyword().is_none_or(|name| !matches!(name.namespace(), Some("db" | "db.fn")))
 }
 
 fn column_of(var: &Symbol, columns: &mut Vec<Symbol>) -> usize {
