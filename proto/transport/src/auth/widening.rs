@@ -37,8 +37,8 @@ pub struct Lift<'a> {
 pub struct Transition<'a> {
     before: BTreeMap<&'a str, &'a Grant>,
     after: BTreeMap<&'a str, &'a Grant>,
-    /// The sources of each copy that exists.
-    copies: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The histories of the copies, by name.
+    copies: BTreeMap<&'a str, Vec<&'a NameHistory>>,
 }
 
 /// The data of a new copy.
@@ -88,11 +88,8 @@ impl<'a> Transition<'a> {
     #[must_use]
     pub fn with_copies(mut self, histories: impl IntoIterator<Item = &'a NameHistory>) -> Self {
         for history in histories {
-            if history.deleted_ms == 0 && !history.sources.is_empty() {
-                self.copies
-                    .entry(&history.name)
-                    .or_default()
-                    .extend(history.sources.iter().map(String::as_str));
+            if !history.sources.is_empty() {
+                self.copies.entry(&history.name).or_default().push(history);
             }
         }
         self
@@ -147,12 +144,17 @@ impl<'a> Transition<'a> {
         if patterns(wider).any(|a| patterns(restricted).any(|b| includes(a, b) || includes(b, a))) {
             return Some(Lift { wider, restricted, copy: None });
         }
-        let is_protected = |source: &&str| *source == ANY_DATABASE || covers(restricted, source);
+        let is_protected = |copy: &&NameHistory| {
+            // A grant that remembers a deleted copy applies again when that is restored, without another review.
+            let is_remembered = || wider.deleted_databases.iter().any(|former| former.name == copy.name);
+            let has_policy = |source: &String| source == ANY_DATABASE || covers(restricted, source);
+            (copy.deleted_ms == 0 || is_remembered()) && copy.sources.iter().any(has_policy)
+        };
         let mut copies = patterns(wider).flat_map(|pattern| {
             let following = self.copies.range(pattern.trim_end_matches('*')..);
             following.take_while(move |(name, _)| includes(pattern, name))
         });
-        let (copy, _) = copies.find(|(_, sources)| sources.iter().any(is_protected))?;
+        let (copy, _) = copies.find(|(_, histories)| histories.iter().any(is_protected))?;
         Some(Lift { wider, restricted, copy: Some(*copy) })
     }
 

@@ -142,3 +142,14 @@ fn a_later_grant_for_a_copy_lifts_the_policies_of_its_sources() {
         assert_eq!(lifts.first().and_then(|lift| lift.copy), expected, "{databases} {read}");
     }
 }
+
+#[test]
+fn a_grant_that_remembers_a_deleted_copy_is_reviewed_for_it() {
+    let sources = vec!["docs".to_owned()];
+    let copies = [NameHistory { name: "gone".to_owned(), sources, deleted_ms: 1, ..NameHistory::default() }];
+    let mut wider = grant("new", "key:acme", &["gone"], "");
+    wider.deleted_databases.push_mut(Default::default()).name = "gone".to_owned();
+    let (before, change) = (grants(), Change::ReplaceGrant(wider));
+    let lifts = Transition::new(&before, [&change]).with_copies(&copies).lifts();
+    assert_eq!(Vec::from_iter(lifts.iter().map(|lift| lift.copy)), [Some("gone")]);
+}
