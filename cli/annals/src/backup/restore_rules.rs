@@ -3,7 +3,8 @@
 //! It gives them only to a cluster that has none, because adding them to others could bring back a key or a grant that
 //! has been removed since. It restores no data into a cluster that is missing one of their restrictions.
 
-use std::collections::HashSet;
+use std::cmp::Ordering;
+use std::collections::{HashMap, HashSet};
 
 use annals_client::Error;
 use annals_edn::Subcode;
@@ -99,7 +100,34 @@ pub(super) fn missing_restrictions(wanted: &Value, current: &Value) -> usize {
         }
         _ => true,
     };
-    difference(wanted, current).iter().filter(restricts).count()
+    difference(wanted, current).iter().filter(restricts).count() + missing_histories(wanted, current)
+}
+
+/// The number of databases in the export `wanted` whose history restricts access in a way that `current` does not know:
+/// a reused name closes it to older certificates, and a copy is protected by the policies of its sources.
+fn missing_histories(wanted: &Value, current: &Value) -> usize {
+    let known: HashMap<&Value, &Value> =
+        items(&current["name_histories"]).iter().map(|history| (&history["name"], history)).collect();
+    let has_policy = items(&wanted["grants"]).iter().any(|grant| !grant["policy"].is_null());
+    let time = |history: &Value, field: &str| history[field].as_i64().unwrap_or(0);
+    let is_missing = |history: &&Value| {
+        let own = known.get(&history["name"]).copied().unwrap_or(&Value::Null);
+        let own_ms = time(own, "reused_ms").max(time(own, "deleted_ms"));
+        let is_unknown = |source: &Value| !items(&own["sources"]).contains(source);
+        match own_ms.cmp(&time(history, "reused_ms")) {
+            // A deleted database is not restored with the others.
+            _ if time(history, "deleted_ms") != 0 => false,
+            Ordering::Less => true,
+            Ordering::Equal => has_policy && items(&history["sources"]).iter().any(is_unknown),
+            // The cluster has deleted a later database of this name, so it reviews a restore under that name.
+            Ordering::Greater => false,
+        }
+    };
+    items(&wanted["name_histories"]).iter().filter(is_missing).count()
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The entries of the export `first` that `second` does not have, each with the name of its list.
@@ -154,6 +182,20 @@ mod tests {
         let wanted = grant("jwt:*", json!({"read": "(doc/read? ?e)"}));
         assert_eq!(missing_restrictions(&wanted, &grant("jwt:ann", Value::Null)), 1);
         assert_eq!(missing_restrictions(&wanted, &grant("key:app", Value::Null)), 0);
+    }
+
+    #[test]
+    fn a_reused_name_and_the_sources_of_a_protected_copy_are_restrictions() {
+        let grants = json!([{"principal": "key:app", "policy": {"read": "(doc/read? ?e)"}}]);
+        let export = |history: Value| json!({"grants": grants, "name_histories": [history]});
+        let reused = |ms| export(json!({"name": "shop", "reused_ms": ms}));
+        let other = export(json!({"name": "other", "reused_ms": 9}));
+        assert_eq!(missing_restrictions(&reused(5), &other), 1);
+        assert_eq!([4, 5, 6].map(|ms| missing_restrictions(&reused(5), &reused(ms))), [1, 0, 0]);
+        let copy = export(json!({"name": "shop", "sources": ["docs"]}));
+        assert_eq!([&other, &copy].map(|current| missing_restrictions(&copy, current)), [1, 0]);
+        let deleted = export(json!({"name": "shop", "reused_ms": 5, "deleted_ms": 7}));
+        assert_eq!(missing_restrictions(&deleted, &other), 0);
     }
 
     #[test]
