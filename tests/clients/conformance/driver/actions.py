@@ -110,7 +110,8 @@ def environment(session: Session, variables: Form) -> None:
 def renew(session: Session, role: Form) -> None:
     """Replaces the certificate files of the last `:connect` by those of `:role`."""
     pki = session.servers.directory / "pki"
-    session.servers.annals("cert", "client", "renewed", "--role", plain(role), "--database", "*")
+    databases = () if plain(role) == "admin" else ("--database", "*")
+    session.servers.annals("cert", "client", "renewed", "--role", plain(role), *databases)
     for suffix in ("pem", "key"):
         shutil.move(pki / f"client-renewed.{suffix}", pki / f"case.{suffix}")
 
