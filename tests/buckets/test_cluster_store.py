@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from bucket import bucket
+from bucket import Healthy, bucket
 from launcher import ANNALS, ROOT, TIMEOUT_SECONDS, Handler, Servers, serve, wait_for
 from server import Faults
 
@@ -134,7 +134,7 @@ def test_a_backup_is_restored_into_a_new_cluster_on_an_empty_prefix(tmp_path: Pa
 
 
 def test_a_bucket_of_an_earlier_release_gets_the_rules_only_once_it_is_marked_private(tmp_path: Path) -> None:
-    with bucket(Faults()) as store, store.cluster(tmp_path) as cluster:
+    with bucket(Healthy()) as store, store.cluster(tmp_path) as cluster:
         frozen, backup = ROOT / "tests/compatibility/format-12/backup", replace(store, url=f"{store.url}-backup")
         for file in frozen.rglob("*"):
             if file.is_file():

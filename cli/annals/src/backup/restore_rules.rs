@@ -69,11 +69,15 @@ pub fn decide(wanted: &Value, current: v1::AccessRules, has_databases: bool) -> 
     expect_restrictions(wanted, &current, hint).map(|()| RulesAction::Keep { missing: missing.len() })
 }
 
-/// Fails if a database of the backup would lose a restriction in the cluster that has the rules `current`.
-pub fn check_single(manifest: &Manifest, current: v1::AccessRules) -> Result<(), Error> {
+/// Fails if the database `name` of the backup would lose a restriction in the cluster that has the rules `current`.
+pub fn check_single(manifest: &Manifest, name: &str, current: v1::AccessRules) -> Result<(), Error> {
     let Some(rules) = manifest.rules().filter(|_| !is_source(manifest, &current)) else { return Ok(()) };
     let hint = "'annals restore --all' also restores the rules; to restore under the cluster's own, use --access none";
-    expect_restrictions(&rules.export, &recorded(current).export, hint)
+    let mut wanted = rules.export.clone();
+    if let Some(Value::Array(histories)) = wanted.get_mut("name_histories") {
+        histories.retain(|history| history["name"] == name);
+    }
+    expect_restrictions(&wanted, &recorded(current).export, hint)
 }
 
 fn expect_restrictions(wanted: &Value, current: &Value, hint: &str) -> Result<(), Error> {

@@ -267,7 +267,8 @@ fn scope_of(principal: &Arc<Principal>, role: Role, rule: ScopeRule) -> Result<S
         _ if principal.has_everywhere(role) => Ok(Scope::all()),
         ScopeRule::Databases | ScopeRule::Cluster if !principal.has(role) => {
             // The request has not been read yet, so its database is unknown.
-            let database = matches!(rule, ScopeRule::Databases).then_some("DATABASE");
+            let likely = principal.rights.reused_names.first().map_or("DATABASE", String::as_str);
+            let database = matches!(rule, ScopeRule::Databases).then_some(likely);
             Err(role_missing(principal, role, "").hint(super::scope::remedy(principal, role, database)))
         }
         ScopeRule::Databases | ScopeRule::Own => Ok(Scope::limited(principal.clone(), role)),

@@ -152,7 +152,8 @@ fn corrected_records_are_imported_by_the_command_that_is_shown() {
     let refused = folder.output(&["import", "zoo", &file, "--yes"]);
     assert_eq!(refused.status.code(), Some(12), "{}", errors(&refused));
     folder.write("pets.rejected.ndjson", folder.read("pets.rejected.ndjson").replace("\"old\"", "3"));
-    let shown = errors(&refused).lines().last().expect("a command").to_owned();
+    let notes = errors(&refused);
+    let shown = notes.lines().rfind(|line| !line.starts_with("to undo")).expect("a command").to_owned();
     let pasted = folder.shell().command_of("sh", &["-c", &shown]).output().expect("a shell is there");
     assert!(ok(&pasted).starts_with("2 lines"), "{}", errors(&pasted));
     let questions = [

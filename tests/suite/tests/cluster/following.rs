@@ -59,8 +59,12 @@ async fn a_peer_server_without_transactors_denies_no_database() {
         accept(from_status(&response.expect_err("it knows none")).code(), |code| *code != Code::Unreachable)
     };
     assert_eq!(eventually("it listens", listens).await, Code::AccessStale);
-    let listed = databases.list_databases(v1::ListDatabasesRequest::default()).await;
-    assert_eq!(from_status(&listed.expect_err("nobody has told it")).code(), Code::NotReady);
+    // The server may close the connection after that rejection.
+    let lists = async || {
+        let listed = databases.list_databases(v1::ListDatabasesRequest::default()).await;
+        accept(from_status(&listed.expect_err("it has no catalog")).code(), |code| *code != Code::Unreachable)
+    };
+    assert_eq!(eventually("it responds", lists).await, Code::NotReady);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

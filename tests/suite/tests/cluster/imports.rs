@@ -181,7 +181,8 @@ async fn an_import_outlives_its_server() {
     assert!(told.find(|line| line.starts_with("path: transactions")).is_some());
     assert!(told.next().is_some_and(|line| line.starts_with("waiting: ")));
     let dev = dev_at(&folder, &listen);
-    assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new());
+    let rest = Vec::from_iter(told);
+    assert!(matches!(&rest[..], [only] if only.starts_with("to undo this import: ")), "{rest:?}");
     assert_whole(import, &folder.client()).await;
     assert_eq!(dev.terminate(), Some(0));
 }

@@ -55,7 +55,7 @@ pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: Resto
         None => {
             let client = connect(profile)?;
             if arguments.access.is_none() {
-                check_restrictions(&client, &store).await?;
+                check_restrictions(&client, &store, &database.name).await?;
             }
             restore::run(&client, store, database, &name, t, &reporter()).await?
         }
@@ -64,12 +64,12 @@ pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: Resto
     Ok(ExitCode::SUCCESS)
 }
 
-/// Fails if the backup has access rules, and the cluster would give more access to its data.
-async fn check_restrictions(client: &Client, store: &Store) -> Result<(), Error> {
+/// Fails if the backup has access rules, and the cluster would give more access to its database `name`.
+async fn check_restrictions(client: &Client, store: &Store, name: &str) -> Result<(), Error> {
     let store = store.clone();
     let manifest = blocking(move || Manifest::read(&store)).await?;
     match manifest.rules() {
-        Some(_) => restore_rules::check_single(&manifest, client.list_access().await?),
+        Some(_) => restore_rules::check_single(&manifest, name, client.list_access().await?),
         None => Ok(()),
     }
 }
