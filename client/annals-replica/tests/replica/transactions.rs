@@ -169,7 +169,7 @@ fn an_offline_edit_does_not_revive_a_deleted_entity() {
 fn a_checked_patch_deletes_a_component_unless_it_has_been_replaced() {
     let step =
         |rank: u8| format!(r#"[{{:task/code "a" :task/step {{:task/team "red" :step/ranks [{rank}]}}}}]"#);
-    for (theirs, outcome, left) in [("[]", None, vec![]), (&*step(2), Some(Code::NotAnEntity), vec!["2"])] {
+    for (theirs, outcome, left) in [("[]", None, vec![]), (&*step(2), Some(Code::CasFailed), vec!["2"])] {
         let server = server_with_a_task();
         server.commit(
             "[{:db/ident :task/step :db/valueType :db.type/ref :db/cardinality :db.cardinality/one :db/isComponent true}
