@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use annals_edn::Subcode;
+use annals_edn::Code;
 use annals_wire::error::CONFLICTS;
 
 use crate::Error;
@@ -39,7 +39,7 @@ impl InnerCommits {
         let message =
             format!("the transaction conflicts with a commit that its own function has made, at t {t}");
         let hint = "that commit stands, and a retry would repeat it; write through the Tx of the function";
-        Some(Error::of_subcode(Subcode::NestedCommit, message).hint(hint).with("t", t))
+        Some(Error::new(Code::NestedCommit, message).hint(hint).with("t", t))
     }
 }
 

@@ -52,7 +52,7 @@ mod warnings;
 mod whole_results;
 pub mod with;
 
-pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node, Subcode};
+pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};
 pub use annals_transport::client::Bearer;
 pub use client::{Client, DEFAULT_TIMEOUT, Read};
 pub use database::Db;

@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use annals_edn::Subcode;
 use annals_transport::Backoff;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
@@ -77,7 +76,7 @@ impl Client {
         F: Future<Output = Result<T, E>>,
     {
         let (started, mut backoff, mut has_warned) = (Instant::now(), BACKOFF, false);
-        let is_conflict = |error: &Error| error.subcode() == Some(Subcode::TransactionConflict);
+        let is_conflict = |error: &Error| error.code() == Code::TransactionConflict;
         loop {
             let (state, turn) = (Mutex::new(Ok(Default::default())), Default::default());
             let attempt =

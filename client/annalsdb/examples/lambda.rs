@@ -132,7 +132,7 @@ impl Runtime {
     }
 
     async fn report(&self, path: &str, error: &Error) -> Result<(), Failure> {
-        let body = json!({ "errorType": error.code_info().name, "errorMessage": error.message() });
+        let body = json!({ "errorType": error.code().as_str(), "errorMessage": error.message() });
         self.call(Method::POST, &format!("{path}/error"), body.to_string()).await.map(drop)
     }
 

@@ -2,14 +2,12 @@
 //! identifies the cause, and a message. It can also have a hint, and the [`Span`] of the invalid source text.
 
 mod code;
-mod subcode;
 
 use std::borrow::Cow;
 use std::fmt;
 
 use crate::tree::Span;
 pub use code::Code;
-pub use subcode::{CodeInfo, Subcode};
 
 /// The anomaly category of an error, which tells the caller how to react. It determines the gRPC status and the exit
 /// code.
@@ -123,11 +121,6 @@ impl Error {
         Self(Box::new(Inner { code, message: message.into(), span: None, hint: None, details: Vec::new() }))
     }
 
-    /// Like [`Error::new`], for a subcode.
-    pub fn of_subcode(subcode: Subcode, message: impl Into<String>) -> Self {
-        Self::new(subcode.code(), message).with(Subcode::DETAIL, subcode.info().name)
-    }
-
     /// The error for `capability` in a build without the Cargo feature that provides it.
     #[must_use]
     pub fn missing_feature(feature: &str, capability: &str) -> Self {
@@ -178,22 +171,10 @@ impl Error {
         self.0.code
     }
 
-    /// The more specific cause, if there is one.
-    #[must_use]
-    pub fn subcode(&self) -> Option<Subcode> {
-        Subcode::from_name(self.detail(Subcode::DETAIL)?).filter(|subcode| subcode.code() == self.0.code)
-    }
-
-    /// The subcode or else the code, as users see it.
-    #[must_use]
-    pub fn code_info(&self) -> CodeInfo {
-        self.subcode().map_or_else(|| CodeInfo::of(self.0.code), Subcode::info)
-    }
-
     /// The error kind.
     #[must_use]
     pub fn kind(&self) -> Kind {
-        self.code_info().kind
+        self.0.code.kind()
     }
 
     /// The error message.
@@ -229,7 +210,7 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code_info().name, self.0.message)
+        write!(f, "{}: {}", self.0.code.as_str(), self.0.message)
     }
 }
 

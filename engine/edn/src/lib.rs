@@ -21,7 +21,7 @@ mod warning;
 pub mod writer;
 
 pub use dialect::Dialect;
-pub use error::{Code, CodeInfo, Error, Kind, Subcode};
+pub use error::{Code, Error, Kind};
 pub use reader::{Forms, is_name, read_all, read_one};
 pub use render::render;
 pub use tree::{Edn, Keyword, Node, Span, Symbol, Uuid};

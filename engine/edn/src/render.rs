@@ -50,7 +50,7 @@ pub fn render_from(origin: Origin, error: &Error, source: &str) -> String {
 /// not line up with a wrapped line.
 #[must_use]
 pub fn render_within(columns: usize, origin: Origin, error: &Error, source: &str) -> String {
-    let mut out = format!("error {}: {}", error.code_info().name, error.message());
+    let mut out = format!("error {}: {}", error.code().as_str(), error.message());
     if let Some(excerpt) = error.span().and_then(|span| Excerpt::of(span, source, origin, columns)) {
         excerpt.write(&mut out);
     }

@@ -3,7 +3,7 @@
 //! A warning is represented as the `STRICT_WARNING` error that it becomes in strict mode, so it has a hint and a span,
 //! and is located in its request like any other error.
 
-use crate::{Error, Subcode};
+use crate::{Error, Code};
 
 /// The detail of a warning that holds its code.
 pub const WARNING: &str = "warning";
@@ -64,6 +64,6 @@ impl WarningCode {
     /// A warning with this code. `hint` is the correction.
     #[must_use]
     pub fn warning(self, message: impl Into<String>, hint: impl Into<String>) -> Error {
-        Error::of_subcode(Subcode::StrictWarning, message).with(WARNING, self.name()).hint(hint.into())
+        Error::new(Code::StrictWarning, message).with(WARNING, self.name()).hint(hint.into())
     }
 }

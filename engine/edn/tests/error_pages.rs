@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use annals_edn::{Code, CodeInfo, Kind};
+use annals_edn::{Code, Kind};
 
 /// The longest line of a page.
 const WIDTH: usize = 120;
@@ -29,18 +29,18 @@ fn folder() -> PathBuf {
 /// Every page by file name.
 fn pages() -> BTreeMap<String, String> {
     let mut pages: BTreeMap<String, String> =
-        CodeInfo::all().map(|code| (format!("{}.md", code.name), page(code))).collect();
+        Code::ALL.iter().copied().map(|code| (format!("{}.md", code.as_str()), page(code))).collect();
     pages.insert("README.md".to_owned(), contents());
     pages
 }
 
-fn page(code: CodeInfo) -> String {
-    let kind = code.kind;
+fn page(code: Code) -> String {
+    let kind = code.kind();
     format!(
         "# {}\n\n{}\n\n{}\n\n{}\n",
-        code.name,
-        wrapped(code.meaning, ""),
-        wrapped(&format!("**What to do.** {}", code.remedy), ""),
+        code.as_str(),
+        wrapped(code.meaning(), ""),
+        wrapped(&format!("**What to do.** {}", code.remedy()), ""),
         wrapped(&format!("Kind: *{}*. {}", kind.name(), kind.meaning()), ""),
     )
 }
@@ -67,9 +67,9 @@ fn contents() -> String {
     let mut text = String::from(INTRODUCTION);
     for kind in Kind::ALL {
         let _ = write!(text, "\n## {}\n\n{}\n\n", kind.name(), wrapped(kind.meaning(), ""));
-        for code in CodeInfo::all().filter(|code| code.kind == kind) {
-            let name = code.name;
-            let line = format!("- [{name}]({name}.md): {}", code.meaning);
+        for code in Code::ALL.iter().copied().filter(|code| code.kind() == kind) {
+            let name = code.as_str();
+            let line = format!("- [{name}]({name}.md): {}", code.meaning());
             let _ = writeln!(text, "{}", wrapped(&line, "  "));
         }
     }
@@ -99,11 +99,11 @@ fn the_pages_are_current() {
 fn every_code_says_what_it_means_and_what_to_do() {
     let mut names = HashSet::new();
     assert!(Code::ALL.iter().all(|known| Code::from_name(known.as_str()) == Some(*known)));
-    for code in CodeInfo::all() {
-        let name = code.name;
+    for code in Code::ALL.iter().copied() {
+        let name = code.as_str();
         assert!(names.insert(name), "{name} twice");
         assert!(name.chars().all(|c| c.is_ascii_uppercase() || c == '_'), "{name}");
-        for text in [code.meaning, code.remedy] {
+        for text in [code.meaning(), code.remedy()] {
             assert!(text.len() > 12 && text.ends_with('.'), "{name}: {text:?} is no sentence");
         }
     }

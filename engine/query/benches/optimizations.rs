@@ -85,7 +85,7 @@ fn main() {
             Ok(off) => {
                 println!("| `{name}` | {} | {} | {:.1} |", millis(on), millis(off), off.div_duration_f64(on))
             }
-            Err(error) => println!("| `{name}` | {} | {} | |", millis(on), error.code_info().name),
+            Err(error) => println!("| `{name}` | {} | {} | |", millis(on), error.code().as_str()),
         }
     }
 }

@@ -44,7 +44,7 @@ impl SlowLog {
             database = truncated(&work.database, MAX_NAME_BYTES),
             operation = work.operation,
             // The message of an error can quote values.
-            outcome = error.map_or("OK", |error| error.code_info().name),
+            outcome = error.map_or("OK", |error| error.code().as_str()),
             time_ms = time.as_millis() as u64,
             queued_ms = usage.queued_us.load(Relaxed) / 1000,
             client_ms = usage.client_us.load(Relaxed) / 1000,

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use annals_edn::{Code, Error, Kind, Subcode};
+use annals_edn::{Code, Error, Kind};
 use bytes::Bytes;
 use prost::Message;
 
@@ -148,7 +148,7 @@ fn to_rpc_status(error: &Error) -> RpcStatus {
     let code = rpc_code_of(error);
     let message = cut(error.message(), MESSAGE_BYTES_MAX);
     let info = ErrorInfo {
-        reason: error.code_info().name.to_owned(),
+        reason: error.code().as_str().to_owned(),
         domain: ERROR_DOMAIN.to_owned(),
         metadata: metadata(error),
     };
@@ -210,7 +210,7 @@ pub fn decode_error(encoded: Bytes) -> Error {
 
 /// The typed error detail defined by the API.
 fn detail(error: &Error) -> v1::ErrorDetail {
-    let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code_info().name));
+    let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code().as_str()));
     let place = error_location::of(error)
         .map(|place| v1::SourcePlace { field: cut(&place.field, NAME_BYTES_MAX).to_owned(), ..place });
     v1::ErrorDetail { code: code.unwrap_or_default().into(), place }
@@ -221,7 +221,6 @@ fn metadata(error: &Error) -> BTreeMap<String, String> {
         .details()
         .iter()
         .filter(|(name, _)| !error_location::is_location(name) && name != READ_TOKEN)
-        .filter(|(name, _)| name != Subcode::DETAIL || error.subcode().is_none())
         .take(FACTS_MAX)
         .map(|(name, value)| (name.to_string(), cut(value, FACT_BYTES_MAX).to_owned()))
         .collect();
@@ -260,10 +259,10 @@ fn ours(code: RpcCode, RpcStatus { message, details, .. }: &RpcStatus) -> Option
 
 fn from_info(code: RpcCode, message: &str, info: ErrorInfo) -> Error {
     let known = Code::from_name(&info.reason);
-    let refined = Subcode::from_name(&info.reason).map(Subcode::code);
-    let mut error = Error::new(known.or(refined).unwrap_or_else(|| nearest(code)), message);
+    let mut error = Error::new(known.unwrap_or_else(|| nearest(code)), message);
     if known.is_none() {
-        error = error.with(Subcode::DETAIL, &info.reason);
+        // The server is of a later release.
+        error = error.with("code", &info.reason);
     }
     for (name, value) in info.metadata {
         error = match name.as_str() {

@@ -1,7 +1,7 @@
 //! What the error of a retry says about a request that an earlier attempt may have applied. It must not look like a
 //! rejection, because the application would then write again under a new id.
 
-use annals_edn::{Code, Error, Kind, Subcode};
+use annals_edn::{Code, Error, Kind};
 
 /// The detail of a rejection after which no attempt of the transaction can be committed.
 pub(crate) const FINAL: &str = "final";
@@ -51,8 +51,7 @@ fn unknown_outcome(last: Error) -> Error {
             .hint(format!(
                 "{remedy}a transaction that is retried with the same id is committed at most once"
             ));
-    let details = last.details().iter().filter(|(name, _)| name != Subcode::DETAIL);
-    details.fold(unknown, |unknown, (name, value)| unknown.with(name.clone(), value))
+    last.details().iter().fold(unknown, |unknown, (name, value)| unknown.with(name.clone(), value))
 }
 
 #[cfg(test)]

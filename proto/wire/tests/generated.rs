@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use annals_edn::CodeInfo;
+use annals_edn::Code;
 use prost::Message as _;
 use prost_types::{FileDescriptorSet, MethodDescriptorProto, ServiceDescriptorProto};
 
@@ -130,9 +130,9 @@ fn error_codes(held: &str) -> String {
     let numbers =
         held.lines().filter_map(|line| line.split_once(" = ")?.1.strip_suffix(';')?.parse::<u32>().ok());
     let mut last = numbers.max().unwrap_or(0);
-    let mut codes: Vec<(u32, CodeInfo)> = Vec::new();
-    for code in CodeInfo::all() {
-        let known = number(&format!("ERROR_CODE_{}", code.name)).and_then(|number| number.parse().ok());
+    let mut codes: Vec<(u32, Code)> = Vec::new();
+    for code in Code::ALL.iter().copied() {
+        let known = number(&format!("ERROR_CODE_{}", code.as_str())).and_then(|number| number.parse().ok());
         codes.push((
             known.unwrap_or_else(|| {
                 last += 1;
@@ -145,14 +145,14 @@ fn error_codes(held: &str) -> String {
     let mut text = ERROR_CODES_HEAD.to_owned();
     for (number, code) in codes {
         let mut line = String::from("  //");
-        for word in code.meaning.split(' ') {
+        for word in code.meaning().split(' ') {
             if line.len() + 1 + word.len() > 120 {
                 let _ = writeln!(text, "{line}");
                 line.replace_range(.., "  //");
             }
             let _ = write!(line, " {word}");
         }
-        let _ = writeln!(text, "{line}\n  ERROR_CODE_{} = {number};", code.name);
+        let _ = writeln!(text, "{line}\n  ERROR_CODE_{} = {number};", code.as_str());
     }
     text + "}\n"
 }

@@ -5,7 +5,7 @@
 //! request hash identifies.
 
 use annals_db::Db;
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 use annals_wire::internal::{as_final, is_undecided};
 use bytes::Bytes;
 
@@ -63,7 +63,7 @@ pub(crate) fn check_fenced(request: &Request) -> Result<(), Error> {
     if request.is_serializable() {
         // The client then runs the transaction again, which either commits or finds the reason.
         let error =
-            Error::of_subcode(Subcode::TransactionConflict, "an earlier attempt of this commit was rejected");
+            Error::new(Code::TransactionConflict, "an earlier attempt of this commit was rejected");
         return Err(as_final(error.with("cause", "interrupted")));
     }
     let message =

@@ -91,11 +91,8 @@ fn fault(cause: impl std::fmt::Debug) -> Error {
 /// The error that a response describes.
 fn rejection(code: &str, message: Option<&Edn>, details: Option<&Edn>) -> Error {
     let message = message.and_then(Edn::as_str).unwrap_or_default();
-    let error = match (Code::from_name(code), annals_edn::Subcode::from_name(code)) {
-        (Some(code), _) => Error::new(code, message),
-        (None, Some(subcode)) => Error::of_subcode(subcode, message),
-        (None, None) => return fault(code),
-    };
+    let Some(known) = Code::from_name(code) else { return fault(code) };
+    let error = Error::new(known, message);
     let details = details.and_then(Edn::as_map).unwrap_or_default().iter();
     details.fold(error, |error, (name, value)| error.with(name_of(name), value.as_str().unwrap_or_default()))
 }

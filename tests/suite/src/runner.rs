@@ -160,7 +160,7 @@ fn judge_refusal(expected: &Edn, error: &Error) -> Result<Judged, String> {
     }
     let anything = expected.as_keyword().is_some_and(|any| any.as_str() == "any");
     let named = match expected.get("error") {
-        Some(code) => code.as_str().is_none_or(|code| code == error.code_info().name),
+        Some(code) => code.as_str().is_none_or(|code| code == error.code().as_str()),
         None => false,
     };
     let detail = |(name, value): &(Edn, Edn)| {

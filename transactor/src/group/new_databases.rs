@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 
 use annals_db::Incarnation;
-use annals_edn::{Error, Subcode};
+use annals_edn::{Error, Code};
 use annals_store::internal::is_self_contained;
 use annals_transport::Caller;
 use annals_transport::auth::identity::Role;
@@ -215,7 +215,7 @@ fn check_none(rules: &Rules, name: &str, leftovers: &[Leftover<'_>]) -> Result<(
     let hint = format!(
         "remove them with 'annals access grant remove', or choose another name; to keep them, {keep}"
     );
-    Err(Error::of_subcode(Subcode::AccessWidened, message).hint(hint).with("database", name))
+    Err(Error::new(Code::AccessWidened, message).hint(hint).with("database", name))
 }
 
 fn exposed(Lift { wider, restricted, .. }: Lift<'_>, name: &str) -> Error {
@@ -228,7 +228,7 @@ fn exposed(Lift { wider, restricted, .. }: Lift<'_>, name: &str) -> Error {
          the copy can name the policy with --lift",
         wider.name
     );
-    Error::of_subcode(Subcode::AccessWidened, message)
+    Error::new(Code::AccessWidened, message)
         .hint(hint)
         .with("database", name)
         .with("grant", &restricted.name)

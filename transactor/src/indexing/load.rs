@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 
 use crate::engine::{Engine, Restored};
 use crate::group::{GroupMember, blocking};
@@ -42,7 +42,7 @@ impl<E: Engine> GroupMember<E> {
         let is_loaded = || slot.root().is_some_and(|latest| latest.hash == root);
         let changed = || {
             let message = format!("database '{name}' has changed during the bulk load");
-            Error::of_subcode(Subcode::TransactionConflict, message).with("database", name)
+            Error::new(Code::TransactionConflict, message).with("database", name)
         };
         if is_loaded() {
             return Ok(self.named(slot).await);

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use annals_client::{Code, Error};
 use annals_db::{Incarnation, T};
-use annals_edn::Subcode;
 use annals_store::Store;
 use annals_store::internal::is_damage;
 use serde::{Deserialize, Serialize};
@@ -213,6 +212,6 @@ pub fn expect_finished(unfinished: &[Unfinished]) -> Result<(), Error> {
 }
 
 fn unfinished_error(evidence: &str) -> Error {
-    Error::of_subcode(Subcode::BackupIncomplete, format!("the backup is unfinished: {evidence}"))
+    Error::new(Code::BackupIncomplete, format!("the backup is unfinished: {evidence}"))
         .hint("the command that wrote it has failed or is still running; run that command again")
 }

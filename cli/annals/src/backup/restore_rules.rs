@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 
 use annals_client::Error;
-use annals_edn::Subcode;
+use annals_edn::Code;
 use annals_edn::internal::counted;
 use annals_wire::v1;
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ pub fn of_backup(manifest: &Manifest, accepts_outdated: bool) -> Result<&Recorde
             format!("{file}; use --access none if there were none, or the cluster has them already"),
         ),
     };
-    Err(Error::of_subcode(Subcode::BackupIncomplete, message).hint(hint))
+    Err(Error::new(Code::BackupIncomplete, message).hint(hint))
 }
 
 /// Whether the cluster that has `current` is the source of the backup or its successor, so that its own rules are the more
@@ -87,7 +87,7 @@ fn expect_restrictions(wanted: &Value, current: &Value, hint: &str) -> Result<()
     }
     let message =
         format!("the cluster is missing {} of the backup's access rules", counted(count, "restriction"));
-    Err(Error::of_subcode(Subcode::AccessWidened, message).hint(hint))
+    Err(Error::new(Code::AccessWidened, message).hint(hint))
 }
 
 /// The number of entries of the export `wanted` without which the export `current` may give more access.

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Read, Report, With};
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 use annals_wire::v1::StreamOptions;
 
 use crate::args::RevertArguments;
@@ -62,7 +62,7 @@ async fn revert_one(reader: &Reader<'_>, t: i64, arguments: &RevertArguments) ->
         reader.client.sync(reader.database, None, DEFAULT_TIMEOUT).await?;
         if effect(reader, &tx_data).await? != shown {
             let message = "the database has changed, and the revert would no longer do what was shown";
-            let error = Error::of_subcode(Subcode::TransactionConflict, message);
+            let error = Error::new(Code::TransactionConflict, message);
             return Err(error
                 .hint("nothing was changed; run the command again to see the new effect")
                 .into());

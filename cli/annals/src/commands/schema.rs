@@ -196,7 +196,7 @@ fn show(plans: &Plans, is_named: bool) -> std::io::Result<()> {
 /// Lists the failed databases, and returns the exit code for the first.
 fn report(failures: &[(&String, Error)]) -> Option<ExitCode> {
     for (name, error) in failures {
-        note(format_args!("{name}: error {}: {}", error.code_info().name, error.message()));
+        note(format_args!("{name}: error {}: {}", error.code().as_str(), error.message()));
     }
     failures.first().map(|(_, error)| ExitCode::from(Kind::exit_code(error.kind())))
 }

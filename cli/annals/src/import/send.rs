@@ -482,7 +482,7 @@ fn read_otherwise(file: &ImportFile, work: &Work) -> Error {
 
 /// Rewords an error about a reference in terms of the file format, with a hint that applies to imports.
 fn hinted(error: Error, format: Format) -> Error {
-    if error.code() == Code::NotAnEntity && format != Format::Edn {
+    if matches!(error.code(), Code::NotAnEntity | Code::EntityNotFound) && format != Format::Edn {
         let is_lookup = error.message().starts_with('[');
         return error.hint(if is_lookup { "import the record that has this key first" } else { LINK_HINT });
     }
@@ -514,7 +514,7 @@ fn hinted(error: Error, format: Format) -> Error {
 pub fn is_about_the_data(error: &Error) -> bool {
     let data = matches!(error.kind(), Kind::Incorrect | Kind::Conflict | Kind::Unsupported);
     let size = matches!(error.code(), Code::TransactionTooLarge | Code::MessageTooLarge);
-    let is_deleted = error.subcode() == Some(annals_edn::Subcode::EntityNotFound);
+    let is_deleted = error.code() == Code::EntityNotFound;
     (data || size || is_deleted)
         && !matches!(error.code(), Code::DbName | Code::Config)
         && !is_committed_otherwise(error)

@@ -161,7 +161,7 @@ fn an_offline_edit_does_not_revive_a_deleted_entity() {
     tab.edit(&format!(r#"[[:db/add {task} :task/title "mine"]]"#));
     server.commit(&format!("[[:db/retractEntity {task}]]"));
     tab.sync();
-    assert_eq!(tab.take_outcomes(), [Some(Code::NotAnEntity)]);
+    assert_eq!(tab.take_outcomes(), [Some(Code::EntityNotFound)]);
     assert!(tab.rows(TITLES).is_empty());
 }
 

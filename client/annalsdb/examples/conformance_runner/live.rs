@@ -73,7 +73,7 @@ impl Live {
         for transaction in pending {
             let outcome = async { transaction?.outcome().await }.await;
             outcomes
-                .push(outcome.map_or_else(|error| json!(error.code_info().name), |report| json!(report.t)));
+                .push(outcome.map_or_else(|error| json!(error.code().as_str()), |report| json!(report.t)));
         }
         Ok(outcomes.into())
     }
@@ -112,7 +112,7 @@ impl Source {
 
 fn describe<R: LiveResult>(snapshot: &Snapshot<R>, fields: impl Fn(&R, &R::Change) -> Value) -> Value {
     let mut value = match &snapshot.error {
-        Some(error) => json!({"error": error.code_info().name}),
+        Some(error) => json!({"error": error.code().as_str()}),
         None => fields(&snapshot.result, &snapshot.change),
     };
     value["t"] = snapshot.t.into();

@@ -38,7 +38,7 @@ impl Load {
                 while !is_stopped.load(Relaxed) {
                     let db = string(&databases[RandomState::new().hash_one(0) as usize % databases.len()]);
                     let outcome = read_all(&client, db, query, &read).await;
-                    let name = outcome.map_or_else(|error| error.code_info().name, |()| "ok");
+                    let name = outcome.map_or_else(|error| error.code().as_str(), |()| "ok");
                     *counts.lock().expect("no holder panics").entry(name).or_default() += 1;
                 }
             });
@@ -86,7 +86,7 @@ impl Watch {
                     *counts.lock().expect("no holder panics") =
                         json!({"rows": rows, "added": added, "removed": removed, "error": null});
                 };
-                counts.lock().expect("no holder panics")["error"] = error.code_info().name.into();
+                counts.lock().expect("no holder panics")["error"] = error.code().as_str().into();
                 session.close();
             });
         }

@@ -195,7 +195,7 @@ impl Runner {
     async fn finish(&mut self) -> Value {
         let mut counts = BTreeMap::<&str, u64>::new();
         for outcome in std::mem::take(&mut self.started).join_all().await {
-            *counts.entry(outcome.map_or_else(|error| error.code_info().name, |_| "ok")).or_default() += 1;
+            *counts.entry(outcome.map_or_else(|error| error.code().as_str(), |_| "ok")).or_default() += 1;
         }
         json!(counts)
     }
@@ -276,7 +276,7 @@ fn report(report: &Report) -> Value {
 }
 
 fn describe(error: &Error, request: &Value) -> Value {
-    let (kind, code) = (error.kind().name(), error.code_info().name);
+    let (kind, code) = (error.kind().name(), error.code().as_str());
     let request_id = error.detail("request_id");
     json!({
         "kind": kind,

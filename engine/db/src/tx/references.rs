@@ -5,7 +5,7 @@
 
 use std::cell::OnceCell;
 
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;
 
 use crate::Result;
@@ -78,7 +78,7 @@ impl After<'_> {
                 } else if self.readable.holds(fact.e, fact.a, &fact.v.as_ref())?.is_none() {
                     let (name, kind) = (self.name(fact.a), self.lack(kind));
                     let message = format!("{name} refers to entity {target}, which {kind}");
-                    let error = Error::of_subcode(Subcode::ReferenceNotFound, message)
+                    let error = Error::new(Code::ReferenceNotFound, message)
                         .with("attribute", name)
                         .with("entity", fact.e)
                         .with("value", target);
@@ -137,7 +137,7 @@ impl After<'_> {
         let (name, named) = (self.name(a), (!self.is_guarded).then_some(referrer));
         let by = named.map_or_else(|| name.clone(), |e| format!("{name} of entity {e}"));
         let error =
-            Error::of_subcode(Subcode::EntityReferenced, format!("{by} still refers to entity {target}"))
+            Error::new(Code::EntityReferenced, format!("{by} still refers to entity {target}"))
                 .with("attribute", name)
                 .with("entity", target);
         let error = named.into_iter().fold(error, |error, e| error.with("referrer", e));

@@ -11,7 +11,7 @@ mod past;
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
@@ -213,7 +213,7 @@ const WRITE_EXPLICITLY: &str = "read the transaction with 'annals log', and writ
 
 fn not_revertible(t: T, cause: &str) -> Error {
     let message = format!("cannot revert transaction {}, because {cause}", t.0);
-    Error::of_subcode(Subcode::NotRevertible, message).with("t", t.0)
+    Error::new(Code::NotRevertible, message).with("t", t.0)
 }
 
 fn excised(t: T) -> Error {

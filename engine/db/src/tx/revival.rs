@@ -7,7 +7,7 @@
 use std::cell::OnceCell;
 use std::ops::Bound;
 
-use annals_edn::{Code, Dialect, Error, Subcode};
+use annals_edn::{Code, Dialect, Error};
 use rustc_hash::FxHashSet;
 
 use crate::Result;
@@ -176,7 +176,7 @@ fn last_indexed_retraction(db: &Db, e: EntityId) -> Result<Option<T>> {
 
 fn not_found(db: &Db, e: EntityId) -> Error {
     let cause = if db.is_restricted() { "does not exist" } else { "was deleted" };
-    Error::of_subcode(Subcode::EntityNotFound, format!("the entity {e} {cause}"))
+    Error::new(Code::EntityNotFound, format!("the entity {e} {cause}"))
         .with("entity", e)
         .with("unresolved", "entity")
         .hint(format!(

@@ -9,6 +9,7 @@ macro_rules! codes {
     ($($kind:ident { $($variant:ident => $text:literal, $meaning:literal, $remedy:literal;)* })*) => {
         /// The cause of an error. The name of each code is stable and documented.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
         pub enum Code { $($(#[doc = $meaning] $variant),*),* }
 
         impl Code {
@@ -348,6 +349,27 @@ codes! {
         FormatUnsupported => "FORMAT_UNSUPPORTED",
             "The data is in a format that this version does not support.",
             "Use the version that wrote the data, or a later one.";
+        NestedCommit => "NESTED_COMMIT",
+            "A serializable transaction conflicts with a commit that its own function has made.",
+            "Write through the transaction's handle, and pass it to the functions that you call. The inner commit remains, and the transaction's own writes are not committed.";
+        NotRevertible => "NOT_REVERTIBLE",
+            "A transaction cannot be reverted completely, for example because it changed the schema or a part of it has been excised.",
+            "Read the transaction with `annals log`, and write the changes that you want in an ordinary transaction.";
+        StrictWarning => "STRICT_WARNING",
+            "A read has a warning, and the client is in strict mode.",
+            "Follow the hint. The detail `warning` has the code, which docs/pitfalls.md explains. If the read is correct, ignore that code.";
+        TruncatedRead => "TRUNCATED_READ",
+            "A serializable transaction patches an attribute of which it has read only the first 1,000 values.",
+            "The patch would retract the others. Pull the attribute with `:limit nil`, or change single values with `:db/add` and `:db/retract`.";
+        CallConflict => "CALL_CONFLICT",
+            "A call of a stored function reads or changes what another part of the same transaction changes. All calls read the state before the transaction, so an update would be lost.",
+            "Send each call as its own transaction. To commit them atomically, make each call a separate write of a serializable transaction, in which a write sees the earlier ones.";
+        AccessWidened => "ACCESS_WIDENED",
+            "The request would give a credential access that it does not name, for example by lifting a policy.",
+            "The message names the grants. Change or remove them first, or confirm the change as the hint shows.";
+        BackupIncomplete => "BACKUP_INCOMPLETE",
+            "A backup or a copy is unfinished, or does not record the access rules that a restore needs.",
+            "Repeat the command that wrote it. For a backup without access rules, specify the rules as the hint shows.";
     }
     Forbidden {
         Unauthenticated => "UNAUTHENTICATED",
@@ -381,6 +403,9 @@ codes! {
         FileNotFound => "FILE_NOT_FOUND",
             "A file does not exist or cannot be read.",
             "Check the path.";
+        EntityNotFound => "ENTITY_NOT_FOUND",
+            "The entity that the transaction writes to, or the transaction that it reverts, does not exist.",
+            "Check the identifier. To create an entity, write a map with a tempid. To bring a deleted one back, revert its deletion, or add `[:db/revive e]` to the transaction.";
     }
     Conflict {
         CasFailed => "CAS_FAILED",
@@ -416,6 +441,18 @@ codes! {
         Diverged => "DIVERGED",
             "The incoming data has a different transaction history from the existing data.",
             "If you are copying a database that was restored to an earlier state, copy it to a new location. If a replica's transaction was rejected, its entity ids are from the lost history, so let the user make the change again. Otherwise no action is needed, because readers restart automatically.";
+        TransactionConflict => "TX_CONFLICT",
+            "A serializable transaction cannot continue, because something that it has read has changed.",
+            "Run the transaction again from its first read, with a new id. The client libraries do this until their timeout expires. If conflicts persist, read less data, or look it up by an indexed attribute.";
+        ReferenceNotFound => "REFERENCE_NOT_FOUND",
+            "A checked reference points to an entity that does not exist, or is not of the required kind.",
+            "Check the identifier, or create the target in the same transaction. It may have been deleted.";
+        EntityReferenced => "ENTITY_REFERENCED",
+            "The transaction deletes an entity, or removes its identifying attribute, while a checked reference points to it.",
+            "Delete or change the referring entities first, or in the same transaction.";
+        RevertConflict => "REVERT_CONFLICT",
+            "A transaction cannot be reverted, because later transactions have changed its facts or its entities.",
+            "The message names the facts. Revert the later transactions first, newest first, or write the changes that you want in an ordinary transaction.";
     }
     Fault {
         Internal => "INTERNAL",

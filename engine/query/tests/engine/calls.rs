@@ -209,7 +209,7 @@ fn a_lost_update_is_rejected_with_both_places() {
     for db in [bank(), index(&bank())] {
         for (forms, path, other) in &cases {
             let error = rejection(&db, forms);
-            let found = (error.code_info().name, error.detail("path"), error.detail("other"));
+            let found = (error.code().as_str(), error.detail("path"), error.detail("other"));
             assert_eq!(found, ("CALL_CONFLICT", Some(*path), Some(other.as_str())), "{forms}: {error}");
             assert!(error.hint_text().is_some_and(|hint| hint.contains("serializable")), "{forms}");
         }
@@ -232,7 +232,7 @@ fn rows_are_told_apart_however_the_query_finds_them() {
         "[:f/add 1 5] [:db/retractEntity 1]",
         "[:f/delete 1] [:f/set 1 5]",
     ] {
-        assert_eq!(rejection(&db, forms).code_info().name, "CALL_CONFLICT", "{forms}");
+        assert_eq!(rejection(&db, forms).code().as_str(), "CALL_CONFLICT", "{forms}");
     }
     for forms in
         ["[:f/each [[1 2 30] [3 4 30]]]", "[:f/pay 1 [2] 30]", "[:f/revise [5 6]]", "[:f/add-at 1 4]"]
@@ -271,7 +271,7 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
 #[test]
 fn different_results_for_one_value_name_both_calls() {
     let error = rejection(&bank(), "[:f/add 1 1] [:f/add 1 2]");
-    assert_eq!(error.code_info().name, "DATOMS_CONFLICT");
+    assert_eq!(error.code().as_str(), "DATOMS_CONFLICT");
     assert!(
         error.message().ends_with("[0 :f/add 0 :account/balance] and [1 :f/add 0 :account/balance]"),
         "{error}"
@@ -295,7 +295,7 @@ fn a_tempid_that_resolves_to_an_existing_entity_is_not_read_as_empty() {
 #[test]
 fn a_list_that_a_clause_binds_must_still_be_a_list() {
     for forms in [r#"[:f/visit-all "12"]"#, "[:f/visit-all 1]", "[:f/batch {:transfers [[1 2 30] nil]}]"] {
-        assert_eq!(rejection(&bank(), forms).code_info().name, "FUNCTION_FAILED", "{forms}");
+        assert_eq!(rejection(&bank(), forms).code().as_str(), "FUNCTION_FAILED", "{forms}");
     }
 }
 
@@ -341,7 +341,7 @@ fn an_attribute_that_is_created_on_first_use_loses_no_update() {
         &Db::empty(Incarnation(5), Options { schema_on_write: false, ..Options::default() }),
         function,
     );
-    assert_eq!(rejection(&db, "[:f/count 50] [:f/count 50]").code_info().name, "CALL_CONFLICT");
+    assert_eq!(rejection(&db, "[:f/count 50] [:f/count 50]").code().as_str(), "CALL_CONFLICT");
     commit(&db, "[[:f/count 50] [:f/count 51]]");
 }
 
@@ -353,7 +353,7 @@ fn a_policy_does_not_hide_the_earlier_calls() {
         let policy = Policy { read: Some(&predicates), write: &predicates, functions: &callable };
         let (tx_data, context) = (read_one(text).unwrap(), context(&db, &functions));
         let body = policies.transact(&db, &db, &tx_data, &context, &actor("{}"), Some(policy), false);
-        body.map(drop).map_err(|error| error.code_info().name)
+        body.map(drop).map_err(|error| error.code().as_str())
     };
     assert_eq!(outcome("[[:f/book 9] [:f/book 12]]"), Ok(()));
     assert_eq!(outcome("[[:f/book 9] [:f/book 10]]"), Err("CALL_CONFLICT"));

@@ -10,7 +10,7 @@ fn outcomes(prepared: &Prepared, args: &[Argument]) -> Vec<String> {
     let runs = std::iter::once(prepared.run(args, QueryCtx::default())).chain(others);
     runs.map(|rows| match all(rows.expect("it starts")) {
         Ok(rows) => Vec::from_iter(rows.iter().flatten().map(|cell| cell.to_edn().to_string())).join(" "),
-        Err(error) => error.code_info().name.to_owned(),
+        Err(error) => error.code().as_str().to_owned(),
     })
     .collect()
 }

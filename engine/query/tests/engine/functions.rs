@@ -1,7 +1,7 @@
 //! Stored functions in transactions: determinism, fuel and termination.
 
 use annals_db::{Call, Code, Context, Db, Fuel, Function, Functions, Incarnation, Keyword, Limits, Options};
-use annals_edn::{Edn, Error, Subcode, read_one};
+use annals_edn::{Edn, Error, read_one};
 use annals_query::Datalog;
 use proptest::prelude::*;
 
@@ -94,7 +94,7 @@ proptest! {
         forms.rotate_left(shift);
         let turned = decide(&db, &text(&forms), 1_000_000, &functions);
         // The order decides only whether a call depends on an earlier form.
-        let is_conflict = |error: &Error| error.subcode() == Some(Subcode::CallConflict);
+        let is_conflict = |error: &Error| error.code() == Code::CallConflict;
         if ![&first, &turned].iter().any(|outcome| outcome.as_ref().is_err_and(is_conflict)) {
             prop_assert_eq!(shape(&first, &db), shape(&turned, &db));
         }

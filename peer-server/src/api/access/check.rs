@@ -205,6 +205,6 @@ fn claims_in(call: &Edn) -> impl Iterator<Item = &str> {
 
 /// An error on one line, with its details.
 fn describe(error: &Error) -> String {
-    let text = format!("{}: {}", error.code_info().name, error.message());
+    let text = format!("{}: {}", error.code().as_str(), error.message());
     error.details().iter().fold(text, |text, (name, value)| format!("{text}; {name}: {value}"))
 }

@@ -232,7 +232,7 @@ impl Workers {
             span.record("db.response.returned_rows", sent as i64)
                 .record("annals.rows_scanned", scanned as i64);
             if let Err(error) = &ended {
-                span.record("error.type", error.code_info().name).record("otel.status_code", "error");
+                span.record("error.type", error.code().as_str()).record("otel.status_code", "error");
             }
         }
         self.activity().record(job, ended.as_ref().err());

@@ -8,7 +8,7 @@ use super::writer::map_of;
 /// The body of an error response.
 pub fn form_of(error: &Error) -> Edn {
     let mut data =
-        vec![("code", Edn::string(error.code_info().name)), ("kind", Edn::keyword(error.kind().name()))];
+        vec![("code", Edn::string(error.code().as_str())), ("kind", Edn::keyword(error.kind().name()))];
     data.extend(datahike_class(error).map(|(key, class)| (key, Edn::keyword(class))));
     data.extend(error.hint_text().map(|hint| ("hint", Edn::string(hint))));
     let mut details: Vec<(Edn, Edn)> = Vec::new();
@@ -33,7 +33,7 @@ fn datahike_class(error: &Error) -> Option<(&'static str, &'static str)> {
             ("error", "transact/schema")
         }
         Code::NotTransactionData | Code::NilValue => ("error", "transact/syntax"),
-        Code::NotAnEntity => ("error", "entity-id/missing"),
+        Code::NotAnEntity | Code::EntityNotFound => ("error", "entity-id/missing"),
         Code::LookupRefAttrNotUnique => ("error", "lookup-ref/unique"),
         _ => return None,
     })

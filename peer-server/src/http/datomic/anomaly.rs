@@ -13,7 +13,7 @@ use crate::scheduler::CANCELLED_BY;
 const DATA: [&str; 10] = ["entity", "attribute", "value", "d1", "d2", "pred-return", "e", "a", "v", "v-old"];
 
 pub(super) fn of(head: &Head, error: &Error) -> Edn {
-    let code = Edn::keyword(format!("db.error/{}", error.code_info().name.to_lowercase().replace('_', "-")));
+    let code = Edn::keyword(format!("db.error/{}", error.code().as_str().to_lowercase().replace('_', "-")));
     let category = Edn::keyword(format!("cognitect.anomalies/{}", category(head, error).name()));
     let mut entries = vec![
         ("cognitect.anomalies/category", category),

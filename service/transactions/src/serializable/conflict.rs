@@ -1,7 +1,7 @@
 //! The reasons why a serializable transaction must run again.
 
 use annals_db::{Datom, Db};
-use annals_edn::{Error, Subcode};
+use annals_edn::{Error, Code};
 
 /// The `cause` of a `TX_CONFLICT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl From<Cause> for Error {
             Cause::TooOld => ("too-old", "the snapshot of the transaction is too old"),
             Cause::Interrupted => ("interrupted", "a result of the transaction was interrupted"),
         };
-        Error::of_subcode(Subcode::TransactionConflict, message).with("cause", name)
+        Error::new(Code::TransactionConflict, message).with("cause", name)
     }
 }
 
@@ -48,6 +48,6 @@ pub(super) fn with_datom(db: &Db, datom: &Datom) -> Error {
     let (e, t) = (datom.e, datom.t.0);
     let message =
         format!("transaction {t} has changed {attribute} of entity {e}, which this transaction has read");
-    let error = Error::of_subcode(Subcode::TransactionConflict, message).with("cause", "data");
+    let error = Error::new(Code::TransactionConflict, message).with("cause", "data");
     error.with("attribute", attribute).with("entity", e).with("t", t)
 }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use annals_db::identify::{entid, ident_text};
 use annals_db::tx::{Call, Function};
 use annals_db::{AttrId, Db, EntityId, Expansion, Functions, TxBody};
-use annals_edn::{Edn, Error, Keyword, Node, Subcode, Symbol};
+use annals_edn::{Edn, Error, Keyword, Node, Code, Symbol};
 use annals_query::internal::{ATTRIBUTE_ID, with_truncated_pulls};
 use annals_query::pull::pattern::DEFAULT_LIMIT;
 use bytes::{Buf, BufMut};
@@ -129,7 +129,7 @@ fn rejection(ident: &Keyword, e: EntityId) -> Error {
     let hint = format!(
         "write [{ident} :limit nil] in every pull of the transaction, or change single values with :db/add and :db/retract"
     );
-    Error::of_subcode(Subcode::TruncatedRead, message).hint(hint).with("attribute", ident)
+    Error::new(Code::TruncatedRead, message).hint(hint).with("attribute", ident)
 }
 
 impl<'a> PatchRecorder<'a> {

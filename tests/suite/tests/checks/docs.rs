@@ -83,7 +83,7 @@ fn run(name: &str, document: &str) -> usize {
             }
             ("tx", code) => {
                 let error = database.transact(&form).expect_err("it is refused");
-                assert_eq!(error.code_info().name, code, "{name}:{line}: {error:?}");
+                assert_eq!(error.code().as_str(), code, "{name}:{line}: {error:?}");
             }
             ("query", _) => answer = Some(database.query(&Source::default(), &form, &[])),
             ("result", _) => {

@@ -66,7 +66,7 @@ impl Shop {
 
     async fn rejects(&self, tx_data: &str, code: &str) -> Error {
         let Err(error) = self.0.transact(SHOP, tx_data).await else { panic!("{tx_data} is committed") };
-        assert_eq!(error.code_info().name, code, "{tx_data}: {error}");
+        assert_eq!(error.code().as_str(), code, "{tx_data}: {error}");
         error
     }
 

@@ -15,7 +15,7 @@ pub const NOTES: &str = "[
  {:db/ident :note/editor :db/valueType :db.type/ref :db/cardinality :db.cardinality/one :db.ref/target :user/id}]";
 
 fn outcome(result: Result<Report, Error>) -> &'static str {
-    result.map_or_else(|error| error.code_info().name, |_| "ok")
+    result.map_or_else(|error| error.code().as_str(), |_| "ok")
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn under_a_policy_hidden_targets_are_missing_and_hidden_referrers_block() 
     let refer_to = async |id: u64| {
         let error =
             ann.transact("notes", &format!("[[:db/add 11 :note/editor {id}]]")).await.expect_err("no target");
-        (error.code_info().name, error.message().replace(&id.to_string(), "_"))
+        (error.code().as_str(), error.message().replace(&id.to_string(), "_"))
     };
     assert_eq!(refer_to(5).await, refer_to(6).await);
     assert_eq!(refer_to(5).await.0, "REFERENCE_NOT_FOUND");
@@ -48,7 +48,7 @@ async fn under_a_policy_hidden_targets_are_missing_and_hidden_referrers_block() 
         let error =
             ann.transact("notes", &format!("[[:db/retractEntity {user}]]")).await.expect_err("it is in use");
         assert_eq!(error.message(), format!("{attribute} still refers to entity {user}"));
-        assert_eq!((error.code_info().name, error.detail("referrer")), ("ENTITY_REFERENCED", None));
+        assert_eq!((error.code().as_str(), error.detail("referrer")), ("ENTITY_REFERENCED", None));
     }
     assert_eq!(outcome(ann.transact("notes", "[[:db/retractEntity 4]]").await), "POLICY_DENIED");
     assert_eq!(outcome(ann.transact("notes", "[[:db/retractEntity 1]]").await), "ok");
@@ -64,7 +64,7 @@ async fn under_a_policy_hidden_targets_are_missing_and_hidden_referrers_block() 
             ann.transact("notes", inner).await?;
             tx.transact("[]")
         });
-        assert_eq!(run.await.expect_err("a conflict").code_info().name, "NESTED_COMMIT", "{inner}");
+        assert_eq!(run.await.expect_err("a conflict").code().as_str(), "NESTED_COMMIT", "{inner}");
     }
 }
 

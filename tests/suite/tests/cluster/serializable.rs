@@ -6,7 +6,7 @@ mod replay;
 
 use std::time::Duration;
 
-use annals_client::{Client, Code, Edn, Error, Read, Subcode};
+use annals_client::{Client, Code, Edn, Error, Read};
 use annals_suite::harness::Folder;
 use annals_wire::v1;
 
@@ -76,7 +76,7 @@ async fn create_rows(client: &Client, name: &str) {
 
 /// `ok`, the cause of a conflict, or the code of another error.
 fn outcome<T>(result: &Result<T, Error>) -> &str {
-    result.as_ref().map_or_else(|error| error.detail("cause").unwrap_or(error.code_info().name), |_| "ok")
+    result.as_ref().map_or_else(|error| error.detail("cause").unwrap_or(error.code().as_str()), |_| "ok")
 }
 
 /// Each has its outcome, and the values that remain.
@@ -140,8 +140,8 @@ async fn a_large_read_set_a_new_incarnation_and_a_caught_error_prevent_the_commi
     let steps = [Reads(&query, "[]"), Reads(FIRST, "10"), Commits(INSERT), Writes(SET_FIRST)];
     let error = attempt(client, client, ROWS, &steps).await.expect_err("a conflict");
     assert_eq!(
-        (error.subcode(), error.detail("attribute")),
-        (Some(Subcode::TransactionConflict), Some(":row/id"))
+        (error.code(), error.detail("attribute")),
+        (Code::TransactionConflict, Some(":row/id"))
     );
 
     let recreated = client.run_transaction_within(ROWS, Duration::ZERO, |tx| async move {

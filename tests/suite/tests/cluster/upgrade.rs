@@ -153,7 +153,7 @@ impl Cluster {
                 tx.transact(r#"[{:db/doc "outdated"}]"#)
             });
             let error = run.await.expect_err("it is not committed");
-            assert!(matches!(error.code_info().name, "TX_CONFLICT" | "UNSUPPORTED"), "{error}");
+            assert!(matches!(error.code().as_str(), "TX_CONFLICT" | "UNSUPPORTED"), "{error}");
         }
     }
 

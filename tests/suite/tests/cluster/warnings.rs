@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use annals_client::{Bearer, Client, Code, Edn, Error, LiveOptions, Read, Subcode, Walk, Warning, With};
+use annals_client::{Bearer, Client, Code, Edn, Error, LiveOptions, Read, Walk, Warning, With};
 use annals_edn::internal::WarningCode;
 use annals_edn::read_one;
 use annals_suite::harness::{Folder, errors};
@@ -127,7 +127,7 @@ async fn strict_mode_fails_before_the_rows_unless_the_code_is_ignored() {
         [results.next().await.err(), results.next().await.err(), pull(strict, "[*]", NEWS).await.err()]
     {
         let error = error.expect("an error");
-        assert_eq!(error.subcode(), Some(Subcode::StrictWarning));
+        assert_eq!(error.code(), Code::StrictWarning);
         assert_eq!((error.detail("warning"), error.detail("line")), (Some("PULL_TRUNCATED"), Some("1")));
     }
     let lenient = &strict.ignore_warnings(&["PULL_TRUNCATED"]);
@@ -157,7 +157,7 @@ async fn a_subscription_gets_each_warning_once_and_ends_alone_in_strict_mode() {
         assert_eq!(warned.warnings().len(), 2);
     }
     assert_eq!(received.take(), "PULL_TRUNCATED pattern:2");
-    assert_eq!(ended.next().await.err().and_then(|error| error.subcode()), Some(Subcode::StrictWarning));
+    assert_eq!(ended.next().await.err().map(|error| error.code()), Some(Code::StrictWarning));
 }
 
 #[tokio::test]
@@ -207,7 +207,7 @@ async fn a_serializable_transaction_reports_the_truncated_pull_of_a_function_tha
 }
 
 /// Runs a transaction that reads with `read`, which is a query or a pattern for `news`, and then makes the `writes`.
-async fn read_and_write(client: &Client, read: &str, writes: &[&str]) -> Option<Subcode> {
+async fn read_and_write(client: &Client, read: &str, writes: &[&str]) -> Option<Code> {
     let run = client.run_transaction(MAIL, |tx| async move {
         match read.starts_with("[:find") {
             true => tx.query(read, &[]).await?,
@@ -216,7 +216,7 @@ async fn read_and_write(client: &Client, read: &str, writes: &[&str]) -> Option<
         tx.query("[:find ?l :where [?l :list/name]]", &[]).await?;
         writes.iter().try_for_each(|write| tx.transact(&write.replace("NEWS", NEWS)))
     });
-    run.await.err().map(|error: Error| error.subcode().unwrap_or_else(|| panic!("{error:?}")))
+    run.await.err().map(|error: Error| error.code())
 }
 
 #[tokio::test]
@@ -237,7 +237,7 @@ async fn a_patch_cannot_retract_what_a_truncated_read_has_not_seen() {
         ("[*]", &[r#"[[":db/patch" NEWS {":list/readers" [1 2]}]]"#]),
         ("[:list/name]", &["[[:list/subscribe NEWS 5000]]"]),
     ] {
-        assert_eq!(read_and_write(client, read, writes).await, Some(Subcode::TruncatedRead), "{read}");
+        assert_eq!(read_and_write(client, read, writes).await, Some(Code::TruncatedRead), "{read}");
     }
     for (read, write) in [
         (
@@ -272,7 +272,7 @@ async fn a_committed_transaction_reports_its_warnings_even_in_strict_mode() {
                     tx.preview().await.err().unwrap_or_else(|| Error::new(Code::Cancelled, "no warning")),
                 )
             });
-            let is_warned = preview.await.is_err_and(|error| error.subcode() == Some(Subcode::StrictWarning));
+            let is_warned = preview.await.is_err_and(|error| error.code() == Code::StrictWarning);
             assert_eq!(is_warned, !expected.is_empty(), "{data}");
             client.transact(MAIL, data).await.expect("it commits");
             assert_eq!(received.take(), expected, "{data}");

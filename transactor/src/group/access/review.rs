@@ -3,7 +3,7 @@
 //! The state machine applies what the review returns, and knows none of its rules. A later release can therefore change
 //! them, and still replay old entries as they were applied.
 
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 use annals_transport::auth::guard_policy;
 use annals_transport::auth::widening::{Transition, are_equivalent, without_wildcard};
 use annals_wire::v1;
@@ -128,7 +128,7 @@ fn check_deletions(change: &Change, exists: impl Fn(&str) -> bool) -> Result<(),
         "the grant {} is for a deleted database '{}', and would open the one that now has this name",
         grant.name, former.name
     );
-    Err(Error::of_subcode(Subcode::AccessWidened, message)
+    Err(Error::new(Code::AccessWidened, message)
         .hint("omit the grant, or remove the name from its deleted_databases to confirm it")
         .with("grant", &grant.name))
 }

@@ -4,7 +4,6 @@
 //! effect.
 
 use annals_client::{Client, Code, Error};
-use annals_edn::Subcode;
 use annals_transport::auth::keys::generate;
 use annals_transport::auth::widening::are_equivalent;
 use annals_wire::v1;
@@ -78,7 +77,7 @@ fn check_no_grants(rules: &v1::AccessRules, own: Option<&v1::Grant>) -> Result<(
     let Some(other) = rules.grants.iter().find(is_other) else { return Ok(()) };
     let message =
         format!("the key would also have the existing grant {}: {}", other.name, listing::rights(other));
-    Err(Error::of_subcode(Subcode::AccessWidened, message)
+    Err(Error::new(Code::AccessWidened, message)
         .hint("choose another name, or remove that grant and create it again after the key"))
 }
 

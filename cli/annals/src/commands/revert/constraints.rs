@@ -44,8 +44,10 @@ impl AddedConstraints {
         (from, t): (i64, i64),
         error: &Error,
     ) -> Result<Option<String>, Error> {
-        // The errors of checked references are subcodes of the second.
-        let is_violation = matches!(error.code(), Code::AttrPred | Code::EntityAttr | Code::EntityPred);
+        let is_violation = matches!(
+            error.code(),
+            Code::AttrPred | Code::EntityAttr | Code::EntityPred | Code::ReferenceNotFound | Code::EntityReferenced
+        );
         if !is_violation || !self.has_any_since(t) {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use annals_client::With;
 use annals_edn::internal::counted;
-use annals_edn::{Code, Error, Kind, Subcode};
+use annals_edn::{Code, Error, Kind};
 
 use super::constraints::{AddedConstraints, open_suspensions, restore, suspend};
 use super::record::Record;
@@ -241,7 +241,7 @@ impl Plan {
             hint += &format!(", or keep t {t} and revert the earlier ones with {}", command(t));
         }
         let spanning = self.done.iter().filter(|(reverted, revert_t)| (*reverted..*revert_t).contains(&t));
-        if error.subcode() == Some(Subcode::RevertConflict)
+        if error.code() == Code::RevertConflict
             && let Some((reverted, revert_t)) = spanning.max_by_key(|(_, revert_t)| *revert_t)
         {
             hint += &format!(

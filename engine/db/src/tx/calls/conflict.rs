@@ -1,6 +1,6 @@
 //! The errors for calls that depend on other forms. Each names both places.
 
-use annals_edn::{Error, Subcode};
+use annals_edn::{Error, Code};
 
 use super::Evaluated;
 use crate::database::Db;
@@ -14,7 +14,7 @@ const IN_SEQUENCE: &str = "to run them in sequence, send two transactions, as in
 pub(super) fn stale_read(tx: &Evaluated<'_>, reader: Place, writer: Place, a: AttrId) -> Error {
     let (reading, writing) = (path(tx, reader, None), path(tx, writer, Some(a)));
     let message = format!("form {reading} reads what form {writing} changes, but would not see that change");
-    let error = Error::of_subcode(Subcode::CallConflict, message).with("other", writing);
+    let error = Error::new(Code::CallConflict, message).with("other", writing);
     tx.places.at(tx.db, error.hint(IN_SEQUENCE), reader)
 }
 
@@ -25,7 +25,7 @@ pub(super) fn upserted_tempid(tx: &Evaluated<'_>, call: Place) -> Error {
         path(tx, call, None)
     );
     let error =
-        Error::of_subcode(Subcode::CallConflict, message).hint("pass a lookup ref instead of the tempid");
+        Error::new(Code::CallConflict, message).hint("pass a lookup ref instead of the tempid");
     tx.places.at(tx.db, error, call)
 }
 
@@ -35,7 +35,7 @@ pub(super) fn nested_change(tx: &Evaluated<'_>, outer: Place, inner: Place, a: A
     let message = format!(
         "form {outer} and its nested call at {nested} change the same value, so one change would be lost"
     );
-    let error = Error::of_subcode(Subcode::CallConflict, message).with("other", outer);
+    let error = Error::new(Code::CallConflict, message).with("other", outer);
     let hint =
         format!("change the value in one of the functions only, or call them separately; {IN_SEQUENCE}");
     tx.places.paths().placed(tx.db, error.hint(hint), inner, Some(a))
@@ -51,7 +51,7 @@ pub(super) fn merged_rows(tx: &Evaluated<'_>, [first, second]: [Place; 2], a: At
     };
     let message =
         format!("{rows} each compute a new value from the same old one, so only one change would count");
-    let error = Error::of_subcode(Subcode::CallConflict, message).with("other", other);
+    let error = Error::new(Code::CallConflict, message).with("other", other);
     let hint = format!("add up the rows in a subquery, or make one call for each; {IN_SEQUENCE}");
     tx.places.paths().placed(tx.db, error.hint(hint), second, Some(a))
 }

@@ -1,6 +1,6 @@
 //! `[:db/patch e {attribute value …}]`: replaces the values of some attributes of an existing entity.
 
-use annals_edn::{Code, Edn, Error, Node, Subcode};
+use annals_edn::{Code, Edn, Error, Node};
 
 use super::Expander;
 use super::function::is_composite;
@@ -50,7 +50,7 @@ impl Expander<'_> {
             Some(e) if any_fact(self.db, e, |_, _| true)? => Ok(e),
             _ => {
                 let message = format!("the entity {} does not exist", show(entity));
-                Err(Error::of_subcode(Subcode::EntityNotFound, message)
+                Err(Error::new(Code::EntityNotFound, message)
                     .at(entity.span)
                     .with("entity", show(entity))
                     .with("unresolved", "entity"))

@@ -3,7 +3,7 @@
 //! Reverts are expanded after all other forms, oldest first, and the first rejection ends the stage. Repeating the form
 //! therefore reads the log no more often.
 
-use annals_edn::{Code, Edn, Error, Node, Subcode};
+use annals_edn::{Code, Edn, Error, Node};
 
 use super::{DATOM_BYTES, Expander, FormPosition, value_bytes};
 use crate::Result;
@@ -71,8 +71,8 @@ impl Expander<'_> {
             self.whole.is_allocated(last) && !self.whole.is_provisional(last)
         };
         row.filter(|row| is_committed(row.next_counter)).map(|row| row.t).ok_or_else(|| {
-            Error::of_subcode(
-                Subcode::EntityNotFound,
+            Error::new(
+                Code::EntityNotFound,
                 format!("the transaction {} does not exist", show(form)),
             )
             .with("entity", show(form))

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use annals_edn::{Error, Subcode};
+use annals_edn::{Error, Code};
 use rustc_hash::FxHashSet;
 
 use super::past::{find_fact, with_older_facts};
@@ -280,7 +280,7 @@ impl<'a> ConflictSearch<'a> {
         | Conflict::Replaced(first, _)
         | Conflict::Retracted(first)
         | Conflict::Deleted(_, first)) = &self.found[0];
-        Ok(Error::of_subcode(Subcode::RevertConflict, message)
+        Ok(Error::new(Code::RevertConflict, message)
             .with("t", t)
             .with("entity", first.e)
             .with("attribute", attribute_name(self.db, first.a))

@@ -21,7 +21,7 @@ const SCHEMA: &str = "[
 const ATTRIBUTES: [&str; 4] = [":n/id", ":n/remove", ":n/reject", ":n/cascade"];
 
 fn outcome(world: &World, text: &str) -> &'static str {
-    world.decide(text).map_or_else(|error| error.code_info().name, |_| "ok")
+    world.decide(text).map_or_else(|error| error.code().as_str(), |_| "ok")
 }
 
 /// The value of each entity for each of [`ATTRIBUTES`]. The id of an entity is its number.
@@ -97,7 +97,7 @@ fn random_transactions_agree_with_a_model_in_any_order() {
             };
             let (expected, forward) = (evaluate(&model, &forms), world.decide(&text(&forms)));
             forms.reverse();
-            let code = |error: Error| error.code_info().name;
+            let code = |error: Error| error.code().as_str();
             assert_eq!(
                 forward.clone().map_err(code),
                 world.decide(&text(&forms)).map_err(code),

@@ -2,7 +2,7 @@
 
 mod model;
 
-use annals_edn::Subcode;
+use annals_edn::Code;
 
 use super::excisions::{indexed, indexed_in};
 use super::sequences::combined;
@@ -86,7 +86,7 @@ fn a_conflict_names_each_fact_and_when_it_changed() {
     let expected = "cannot revert transaction 3, because of later changes: [1 :p/age 2] was replaced by 4 at t 4; \
                     [1 :p/nick :c] was retracted at t 4; entity 2 of [2 :p/nick :b] was deleted; \
                     [1 :p/friend 3] was asserted at t 4";
-    assert_eq!((error.subcode(), error.message()), (Some(Subcode::RevertConflict), expected));
+    assert_eq!((error.code(), error.message()), (Code::RevertConflict, expected));
     let details = ["t", "entity", "attribute", "form"].map(|name| error.detail(name));
     assert_eq!(details, ["3", "1", ":p/age", "1"].map(Some));
 }
@@ -154,7 +154,7 @@ fn a_hidden_value_is_neither_replaced_nor_named() {
     world.commit("[{:db/id 1 :p/age 777}]");
     for (t, code) in [(2, "REVERT_CONFLICT"), (3, "POLICY_DENIED")] {
         let error = decide_under(&world, (&read, &write), &format!("[[:db/revert {t}]]")).unwrap_err();
-        assert_eq!(error.code_info().name, code);
+        assert_eq!(error.code().as_str(), code);
         assert!(!format!("{error:?}").contains("777"), "{error:?}");
     }
 }
@@ -214,7 +214,7 @@ fn the_log_is_searched_for_a_deletion_once_and_outside_the_writer() {
     let cancelled = with_cancellable_scans(|| true, || decide(1));
     assert_eq!(cancelled.map_err(|error| error.code()), Err(Code::Cancelled));
     let (deleted, runs) = in_writer(&world, || decide(1));
-    assert_eq!((deleted.unwrap_err().subcode(), runs), (Some(Subcode::EntityNotFound), 1));
+    assert_eq!((deleted.unwrap_err().code(), runs), (Code::EntityNotFound, 1));
     let (unused, runs) = in_writer(&world, || decide(4));
     assert_eq!((unused.is_ok(), runs), (true, 0));
 }
@@ -231,7 +231,7 @@ fn a_writer_reads_what_was_committed_after_the_scan() {
     assert_eq!(scans.in_writer(|| world.refuse("[[:db/revert 3]]")).code(), Code::Overloaded);
     scans.run(&scanned, || false);
     let error = scans.in_writer(|| world.refuse("[[:db/revert 3]]"));
-    assert_eq!((error.subcode(), scans.is_needed()), (Some(Subcode::RevertConflict), false));
+    assert_eq!((error.code(), scans.is_needed()), (Code::RevertConflict, false));
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn the_name_of_a_definition_is_not_restored() {
         "[[:db/retract :p/number :db/ident]]",
     ]);
     for t in 3..=5 {
-        assert_eq!(world.refuse(&format!("[[:db/revert {t}]]")).subcode(), Some(Subcode::NotRevertible));
+        assert_eq!(world.refuse(&format!("[[:db/revert {t}]]")).code(), Code::NotRevertible);
     }
 }
 
@@ -278,7 +278,7 @@ fn keep_schema_reverts_only_the_data() {
     for text in
         ["[[:db/revert 2]]", "[[:db/revert 2 :keep-schema] [:db/revert 2]]", "[[:db/revert 3 :keep-schema]]"]
     {
-        assert_eq!(world.refuse(text).subcode(), Some(Subcode::NotRevertible), "{text}");
+        assert_eq!(world.refuse(text).code(), Code::NotRevertible, "{text}");
     }
     refused(&world, "[[:db/revert 2 :keep]]", Code::NotTransactionData);
     assert_eq!(world.commit("[[:db/revert 2 :keep-schema]]"), ["-a :p/age 1", "-a :p/friend :st/off"]);
@@ -302,9 +302,9 @@ fn an_excised_annotation_does_not_prevent_a_revert_but_an_excised_change_does() 
         for db in [world.db.clone(), indexed_in(&world, &port)] {
             world.db = db;
             let inverse = world.decide("[[:db/revert 3]]").map(|body| body.datoms.len());
-            let expected = if revertible { Ok(3) } else { Err(Some(Subcode::NotRevertible)) };
-            assert_eq!(inverse.map_err(|error| error.subcode()), expected, "{excision}");
-            assert_eq!(world.refuse("[[:db/revert 4]]").subcode(), Some(Subcode::NotRevertible));
+            let expected = if revertible { Ok(3) } else { Err(Code::NotRevertible) };
+            assert_eq!(inverse.map_err(|error| error.code()), expected, "{excision}");
+            assert_eq!(world.refuse("[[:db/revert 4]]").code(), Code::NotRevertible);
             let logged = world.db.log(T(3), T(4), 1).unwrap();
             assert!(logged[0].tempids.iter().all(|(name, _)| &**name == "annals.tx"), "{logged:?}");
         }
@@ -340,7 +340,7 @@ fn writes_of_one_transaction_revert_in_turn_but_not_each_other() {
     assert_eq!(values, [(Value::Long(3), false), (Value::Long(1), true)]);
     for first in ["[{:db/id 1 :p/age 9}]", "[{:p/age 9}]"] {
         let error = commit(&[first, "[[:db/revert 5]]"]).unwrap_err();
-        assert_eq!(error.subcode(), Some(Subcode::EntityNotFound));
+        assert_eq!(error.code(), Code::EntityNotFound);
     }
 }
 
@@ -350,7 +350,7 @@ fn a_fact_that_is_asserted_again_after_its_excision_is_only_retracted() {
     let mut world = people_after(&[r#"[{:db/id "a" :p/age 1}]"#, r#"[{:db/excise #e "a"}]"#, fact]);
     for db in [world.db.clone(), indexed(&world)] {
         world.db = db;
-        assert_eq!(world.refuse("[[:db/revert 2]]").subcode(), Some(Subcode::NotRevertible));
+        assert_eq!(world.refuse("[[:db/revert 2]]").code(), Code::NotRevertible);
         assert_eq!(world.commit("[[:db/revert 4]]"), ["-a :p/age 1"]);
     }
 }
@@ -366,7 +366,7 @@ fn an_excision_counts_after_its_record_is_gone() {
     let mut world = world_of(Options { keep_history: false, ..Options::default() }, &transactions);
     world.db = indexed(&world);
     assert_eq!(world.db.last_excision().unwrap(), T(2));
-    assert_eq!(world.refuse("[[:db/revert 3]]").subcode(), Some(Subcode::NotRevertible));
+    assert_eq!(world.refuse("[[:db/revert 3]]").code(), Code::NotRevertible);
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn an_entity_that_kept_only_facts_without_history_is_not_revived() {
     ]);
     for db in [world.db.clone(), indexed(&world)] {
         world.db = db;
-        assert_eq!(world.refuse("[[:db/revert 4]]").subcode(), Some(Subcode::RevertConflict));
+        assert_eq!(world.refuse("[[:db/revert 4]]").code(), Code::RevertConflict);
         assert!(world.decide("[[:db/revert 5]]").is_ok());
     }
 }

@@ -1,6 +1,6 @@
 //! Several writes in one transaction, and patches.
 
-use annals_edn::Subcode;
+use annals_edn::Code;
 use annals_seeds::seeds;
 
 use super::*;
@@ -153,11 +153,11 @@ fn a_patch_needs_an_existing_entity() {
     world.commit("[[:db/retractEntity [:p/code 1]]]");
     for entity in ["#e \"ann\"", "[:p/code 1]", "999", ":st/off"] {
         assert_eq!(
-            world.refuse(&format!("[[:db/patch {entity} {{:p/age 1}}]]")).subcode(),
-            Some(Subcode::EntityNotFound)
+            world.refuse(&format!("[[:db/patch {entity} {{:p/age 1}}]]")).code(),
+            Code::EntityNotFound
         );
     }
     for misspelled in ["[[:db/patch [:p/cod 2] {:p/age 1}]]", "[[:db/patch [:p/code 2] {:p/ag 1}]]"] {
-        assert_eq!(world.refuse(misspelled).subcode(), None);
+        assert_eq!(world.refuse(misspelled).code(), Code::NotAnEntity);
     }
 }

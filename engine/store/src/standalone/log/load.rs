@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use annals_db::segment::{Base, Hash};
 use annals_db::{Db, T};
-use annals_edn::{Code, Error, Subcode};
+use annals_edn::{Code, Error};
 
 use super::{Appended, Log};
 use crate::Result;
@@ -88,6 +88,6 @@ impl Log {
 
     fn changed(&self) -> Error {
         let message = format!("database '{}' has changed during the bulk load", self.files.name());
-        Error::of_subcode(Subcode::TransactionConflict, message).with("database", self.files.name())
+        Error::new(Code::TransactionConflict, message).with("database", self.files.name())
     }
 }

@@ -20,16 +20,16 @@ const TEXT_BYTES_MAX: usize = 2048;
 
 /// Writes an error as one line of JSON.
 pub fn write(out: &mut Vec<u8>, error: &Error, request_id: Option<RequestId>) {
-    let code = error.code_info();
+    let code = error.code();
     let request_id = request_id.map(|id| id.to_string());
     let members = [
-        ("type", Some(Edn::string(format!("urn:annals:error:{}", code.name)))),
-        ("title", code.meaning.split(". ").next().map(|title| text(title.trim_end_matches('.')))),
+        ("type", Some(Edn::string(format!("urn:annals:error:{}", code.as_str())))),
+        ("title", code.meaning().split(". ").next().map(|title| text(title.trim_end_matches('.')))),
         ("status", Some(Edn::long(status_of(error).as_u16().into()))),
-        ("code", Some(text(code.name))),
+        ("code", Some(text(code.as_str()))),
         ("kind", Some(text(error.kind().name()))),
         ("detail", Some(text(error.message()))),
-        ("hint", Some(text(error.hint_text().unwrap_or(code.remedy)))),
+        ("hint", Some(text(error.hint_text().unwrap_or(code.remedy())))),
         ("place", place(Syntax::Json(Style::Plain), error)),
         ("details", Some(details(error))),
         (TX_ID, detail(error, TX_ID).map(text)),
@@ -55,7 +55,7 @@ pub(super) fn place(syntax: Syntax, error: &Error) -> Option<Edn> {
 fn details(error: &Error) -> Edn {
     let mut details: Vec<(&str, Option<Edn>)> = Vec::new();
     for (name, value) in public_details(error) {
-        let is_member = [FIELD, TX_ID, REQUEST_ID, annals_edn::Subcode::DETAIL].contains(&name)
+        let is_member = [FIELD, TX_ID, REQUEST_ID].contains(&name)
             || POSITION.contains(&name);
         if !is_member && details.iter().all(|(known, _)| *known != name) {
             details.push((name, Some(text(value))));

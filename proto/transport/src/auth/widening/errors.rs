@@ -1,6 +1,6 @@
 //! The errors for changes of the grants that would give more access than they name.
 
-use annals_edn::{Error, Subcode};
+use annals_edn::{Error, Code};
 
 use super::{Lift, MAX_HINTED_GRANTS, RESTRICTIONS_VERSION};
 
@@ -29,7 +29,7 @@ pub(super) fn lifted(Lift { wider, restricted, copy }: &Lift<'_>, all: &[Lift<'_
         "give the wider grant the same restrictions or other databases; if the wider access is intended, specify {}",
         flags.join(" ")
     );
-    Error::of_subcode(Subcode::AccessWidened, message).hint(hint).with("grant", &restricted.name)
+    Error::new(Code::AccessWidened, message).hint(hint).with("grant", &restricted.name)
 }
 
 pub(super) fn cannot_restrict(principal: &str) -> Error {
@@ -37,6 +37,6 @@ pub(super) fn cannot_restrict(principal: &str) -> Error {
         "the role in the certificate of {principal} would apply without its policy, because only cluster version \
          {RESTRICTIONS_VERSION} can record that it has had one"
     );
-    Error::of_subcode(Subcode::AccessWidened, message)
+    Error::new(Code::AccessWidened, message)
         .hint("run 'annals cluster finalize' first; to end its access now, run 'annals access cert revoke'")
 }

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use annals_edn::{CodeInfo, Error};
+use annals_edn::{Code, Error};
 
 use crate::auth::routes::Route;
 use crate::front_end::FrontEnds;
@@ -45,7 +45,7 @@ impl CallMetrics {
                 methods.len() - 1
             });
         }
-        let errors = CodeInfo::all().map(|_| Counter::default()).collect();
+        let errors = Code::ALL.iter().map(|_| Counter::default()).collect();
         Arc::new(Self { places, methods, errors })
     }
 
@@ -59,8 +59,8 @@ impl CallMetrics {
                 report.record_durations(&CALL_SECONDS, &[name], seconds);
             }
         }
-        for (code, count) in CodeInfo::all().zip(&self.errors).filter(|(_, count)| count.get() > 0) {
-            report.record(&ERRORS, &[code.name], count.get());
+        for (code, count) in Code::ALL.iter().zip(&self.errors).filter(|(_, count)| count.get() > 0) {
+            report.record(&ERRORS, &[code.as_str()], count.get());
         }
     }
 
@@ -94,10 +94,8 @@ impl Counted {
     /// Records the status that the call has ended with, and the code of its error.
     pub(super) fn end(&mut self, status: tonic::Code, error: Option<&Error>) {
         self.status = status;
-        if let Some(at) =
-            error.map(Error::code_info).and_then(|code| CodeInfo::all().position(|known| known == code))
-        {
-            self.call_metrics.errors[at].add(1);
+        if let Some(error) = error {
+            self.call_metrics.errors[error.code() as usize].add(1);
         }
     }
 }

@@ -139,7 +139,7 @@ impl ServerSpan {
         }
         let (name, is_server_error) = describe_status(error.map_or(Code::Ok, Status::code));
         span.record("rpc.status_code", name);
-        span.record("error.type", error.map(|status| from_status(status).code_info().name));
+        span.record("error.type", error.map(|status| from_status(status).code().as_str()));
         span.record("otel.status_code", is_server_error.then_some("error"));
     }
 
@@ -152,7 +152,7 @@ impl ServerSpan {
     pub(crate) fn record_http(&mut self, error: Option<&Error>, is_server_error: bool) {
         self.has_outcome = true;
         self.audit(|| error.map_or(Ok(()), failure));
-        self.context.span.record("error.type", error.map(|error| error.code_info().name));
+        self.context.span.record("error.type", error.map(|error| error.code().as_str()));
         self.context.span.record("otel.status_code", is_server_error.then_some("error"));
     }
 }

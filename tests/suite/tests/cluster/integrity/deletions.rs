@@ -132,7 +132,7 @@ async fn a_former_ident_and_a_later_write_do_not_revive() {
         tx.transact("[[:db/retractEntity 500]]")?;
         tx.transact("[{:db/id 500 :order/total 2}]")
     });
-    assert_eq!(both.await.err().map(|error| error.code_info().name), Some(NOT_FOUND));
+    assert_eq!(both.await.err().map(|error| error.code().as_str()), Some(NOT_FOUND));
 }
 
 #[tokio::test]

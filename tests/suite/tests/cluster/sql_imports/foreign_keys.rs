@@ -1,6 +1,6 @@
 //! `--foreign-keys`.
 
-use annals_client::Subcode;
+use annals_client::Code;
 
 use super::*;
 
@@ -80,9 +80,9 @@ async fn an_imported_shop_rejects_an_order_for_a_customer_who_is_being_deleted()
                 (ordered, deleted)
             }
         };
-        let outcomes = [ordered, deleted].map(|outcome| outcome.err().map(|error| error.subcode()));
+        let outcomes = [ordered, deleted].map(|outcome| outcome.err().map(|error| error.code()));
         let possible =
-            [[Some(Some(Subcode::ReferenceNotFound)), None], [None, Some(Some(Subcode::EntityReferenced))]];
+            [[Some(Code::ReferenceNotFound), None], [None, Some(Code::EntityReferenced)]];
         assert!(possible.contains(&outcomes), "{outcomes:?}");
     }
 }

@@ -262,7 +262,7 @@ async fn transactions_agree_with_sqlite() {
                 orders.each_ref().map(|it| try_in_sqlite(&connection, it).filter(|(_, holds)| *holds));
             let outcome = client.transact(&database, &format!("[{}]", forms.concat())).await;
             let context = format!("seed {seed}: {transaction:?} on {rows:?}: {outcome:?}");
-            outcomes.insert(outcome.as_ref().map_or_else(|error| error.code_info().name, |_| "ok"));
+            outcomes.insert(outcome.as_ref().map_or_else(|error| error.code().as_str(), |_| "ok"));
             if outcome.is_err() {
                 let keeps_row =
                     |after: &Rows| written.is_none_or(|tag| after.keys().any(|(it, _)| *it == tag));

@@ -161,7 +161,7 @@ fn check_revert(
             if is_guarded { decide_under(world, (&policy, &policy), text) } else { world.decide(text) }
         });
         let is_leak = |error: &Error| is_guarded && error.message().contains(":p/ssn");
-        body.inspect_err(|error| assert!(!is_leak(error), "{error}")).map_err(|error| error.code_info().name)
+        body.inspect_err(|error| assert!(!is_leak(error), "{error}")).map_err(|error| error.code().as_str())
     };
     // No limit applies to a revert. A policy also reads the facts of the components that it attaches.
     let datoms = if is_guarded { world.limits.datoms } else { 0 };
