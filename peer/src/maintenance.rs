@@ -75,7 +75,7 @@ mod tests {
 
     fn apply(db: &Db, text: &str) -> Db {
         let limits = Limits::default();
-        let context = Context { now: 1, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
+        let context = Context { now: 1, limits, ..Context::default() };
         db.apply(&transact(db, &annals_edn::read_one(text).unwrap(), &context).unwrap()).unwrap()
     }
 

@@ -7,7 +7,6 @@ pub mod db;
 pub mod job_progress;
 pub(crate) mod ownership;
 mod segment_store;
-mod store_adapter;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -17,21 +16,14 @@ use std::time::Duration;
 use annals_db::segment::Base;
 use annals_db::{Incarnation, Limits, Options};
 use annals_edn::{Code, Error};
-use annals_store::Collected;
-use annals_transport::SegmentSource;
 use annals_wire::v1;
 use bytes::Bytes;
 
-use crate::machine::{Lineage, RootHash, RootRef, Tx};
+use crate::machine::{Lineage, RootRef, Tx};
 use job_progress::JobProgress;
-use segment_store::NoStore;
 
-pub use annals_transactions::{Author, CommittedRequest, DataFormat, Receipt, Request};
+pub use annals_transactions::{Author, CommittedRequest, DataFormat, Evaluation, Receipt, Request};
 pub use segment_store::SegmentStore;
-pub(crate) use store_adapter::store_of;
-
-#[doc(hidden)]
-pub use CommittedRequest as Known;
 
 /// The result of evaluating a transaction: its log record and the new database value.
 #[derive(Clone, Debug)]
@@ -90,7 +82,7 @@ pub struct DatabaseSize {
 ///
 /// Evaluation is pure, apart from reads of immutable segments. Only index builds and root adoption write to the store;
 /// [`SegmentStore`] has all other store operations.
-pub trait Engine: Send + Sync + 'static {
+pub trait Engine: SegmentStore + 'static {
     /// A database value: immutable, cheap to clone.
     type Value: Clone + Send + Sync + 'static;
 
@@ -102,11 +94,6 @@ pub trait Engine: Send + Sync + 'static {
     /// How long the stored functions, predicates and policies of one transaction may run. By default there is no limit.
     fn function_timeout(&self) -> Option<Duration> {
         None
-    }
-
-    /// The store that holds the segments of this engine. By default there is none.
-    fn segment_store(&self) -> &dyn SegmentStore {
-        &NoStore
     }
 
     /// Returns an empty database at t 0.
@@ -124,15 +111,14 @@ pub trait Engine: Send + Sync + 'static {
     /// The body is corrupt or is not the successor of `value`.
     fn apply(&self, value: &Self::Value, body: &Bytes) -> Result<Self::Value, Error>;
 
-    /// Evaluates a request against `value` at the time `now_ms`.
+    /// Evaluates a request against `value`.
     ///
     /// # Errors
     /// The reason why the transaction is rejected.
     fn evaluate(
         &self,
         value: &Self::Value,
-        request: &Request,
-        now_ms: i64,
+        evaluation: &Evaluation<'_>,
     ) -> Result<Decision<Self::Value>, Error>;
 
     /// Looks up the transaction with the client id `tx_id`.
@@ -141,25 +127,9 @@ pub trait Engine: Send + Sync + 'static {
     /// Store errors.
     fn find(&self, value: &Self::Value, tx_id: u128) -> Result<Option<CommittedRequest>, Error>;
 
-    /// Like [`Engine::evaluate`], on behalf of `author` and under its policy.
-    ///
-    /// # Errors
-    /// The reason why the transaction is rejected. By default, every transaction of an author with a policy is.
-    fn evaluate_as(
-        &self,
-        value: &Self::Value,
-        request: &Request,
-        author: &Author,
-        now_ms: i64,
-    ) -> Result<Decision<Self::Value>, Error> {
-        check_unrestricted(author)?;
-        self.evaluate(value, request, now_ms)
-    }
-
     /// Reads the segments that the evaluation of a request would, and has no other effect.
-    #[doc(hidden)]
-    fn rehearse(&self, value: &Self::Value, request: &Request, author: Option<&Author>, now_ms: i64) {
-        let _ = (value, request, author, now_ms);
+    fn rehearse(&self, value: &Self::Value, evaluation: &Evaluation<'_>) {
+        let _ = (value, evaluation);
     }
 
     /// The principal that is recorded on transaction `t`, if any.
@@ -239,13 +209,11 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Fetches what readers of `old` will need from `new`, which is its rebased value. Blocks for a bounded time.
-    #[doc(hidden)]
     fn carry_over(&self, old: &Self::Value, new: &Self::Value) {
         let _ = (old, new);
     }
 
     /// The root of `value`, unless it may have excised data.
-    #[doc(hidden)]
     fn root_to_warm(&self, value: &Self::Value) -> Option<Base> {
         let _ = value;
         None
@@ -266,129 +234,18 @@ pub trait Engine: Send + Sync + 'static {
         self.open(incarnation, options, root)
     }
 
-    /// Builds the client's report of a committed transaction, optionally with its datoms. `value` is any later value of
-    /// the same database.
+    /// Builds the report of a committed transaction, optionally with its datoms. It has only what `author` can read, and
+    /// may block if that has a policy. `value` is any later value of the same database.
     ///
     /// # Errors
-    /// The body is corrupt.
+    /// The body is corrupt; store errors.
     fn report(
-        &self,
-        value: &Self::Value,
-        receipt: &Receipt,
-        datoms: bool,
-    ) -> Result<v1::TransactionReport, Error>;
-
-    /// Like [`Engine::report`], with only what `author` can read. May block if the author has a policy.
-    ///
-    /// # Errors
-    /// The body is corrupt; store errors. By default, an author with a policy gets no report.
-    fn report_as(
         &self,
         value: &Self::Value,
         receipt: &Receipt,
         author: &Author,
         datoms: bool,
-    ) -> Result<v1::TransactionReport, Error> {
-        check_unrestricted(author)?;
-        self.report(value, receipt, datoms)
-    }
-
-    // The store methods of earlier releases; see `store_adapter`. New code uses `SegmentStore`.
-
-    #[doc(hidden)]
-    fn meet(&self, source: SegmentSource) {
-        self.segment_store().set_remote_source(source);
-    }
-
-    #[doc(hidden)]
-    fn keeps_own(&self) -> bool {
-        self.segment_store().is_local()
-    }
-
-    #[doc(hidden)]
-    fn check_store(&self) -> Result<(), Error> {
-        self.segment_store().check_health()
-    }
-
-    #[doc(hidden)]
-    fn look_for_store(&self, root_missing: bool) {
-        self.segment_store().update_presence(root_missing);
-    }
-
-    #[doc(hidden)]
-    fn lacks_store(&self) -> bool {
-        self.segment_store().is_absent()
-    }
-
-    #[doc(hidden)]
-    fn is_moving(&self) -> bool {
-        self.segment_store().is_migrating()
-    }
-
-    #[doc(hidden)]
-    fn settle(&self) {
-        self.segment_store().finish_migration();
-    }
-
-    #[doc(hidden)]
-    fn has_segment(&self, hash: &RootHash) -> bool {
-        self.segment_store().contains(hash)
-    }
-
-    #[doc(hidden)]
-    fn segment(&self, hash: &RootHash) -> Result<Option<Bytes>, Error> {
-        self.segment_store().get(hash)
-    }
-
-    #[doc(hidden)]
-    fn keep(&self, segments: Vec<Bytes>) -> Result<(), Error> {
-        self.segment_store().put(segments)
-    }
-
-    #[doc(hidden)]
-    fn hold(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
-        self.segment_store().fetch_missing(root, thorough)
-    }
-
-    #[doc(hidden)]
-    fn is_lacking(&self) -> bool {
-        self.segment_store().has_missing_segments()
-    }
-
-    #[doc(hidden)]
-    fn name(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
-        self.segment_store().register_root(incarnation, root, name)
-    }
-
-    #[doc(hidden)]
-    fn is_named(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
-        self.segment_store().is_registered(incarnation, root)
-    }
-
-    #[doc(hidden)]
-    fn unname(&self, incarnation: Incarnation) -> Result<(), Error> {
-        self.segment_store().unregister_database(incarnation)
-    }
-
-    #[doc(hidden)]
-    fn restore(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
-        self.segment_store().restore_root(incarnation, root)
-    }
-
-    #[doc(hidden)]
-    fn release(&self, roots: &[RootHash]) {
-        self.segment_store().release_roots(roots);
-    }
-
-    #[doc(hidden)]
-    fn collect(
-        &self,
-        roots: &[RootHash],
-        min_age: Duration,
-        dry_run: bool,
-    ) -> Result<Option<Collected>, Error> {
-        self.segment_store().collect_garbage(roots, min_age, dry_run)
-    }
+    ) -> Result<v1::TransactionReport, Error>;
 }
 
 /// Looks up the transaction that `author` sent with the id `sent`; see [`Author::find`].
@@ -399,12 +256,4 @@ pub(crate) fn find_as<E: Engine>(
     sent: u128,
 ) -> Result<Option<CommittedRequest>, Error> {
     author.find(sent, |id| engine.find(value, id), |t| engine.recorded_principal(value, t))
-}
-
-/// Fails for an author with a policy, on behalf of an engine that cannot enforce it.
-fn check_unrestricted(author: &Author) -> Result<(), Error> {
-    match author.policy() {
-        None => Ok(()),
-        Some(_) => Err(Error::new(Code::PolicyDenied, "this engine does not support row-level policies")),
-    }
 }

@@ -20,7 +20,7 @@ use annals_transport::internal::Conditions;
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 
-use crate::engine::{Engine, Request, SegmentStore, store_of};
+use crate::engine::{Engine, Request, SegmentStore};
 use crate::intake::{Answer, Intake};
 use crate::machine::{Command, CommandResult, CreateDb, Provenance, Refusal};
 use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, not_leader, unknown_outcome};
@@ -102,7 +102,7 @@ impl<E: Engine> GroupMember<E> {
 
     /// Like [`GroupMember::new`], with a custom transport for calls to other members.
     pub(crate) fn with_calls(parts: Parts<E>, calls: Arc<dyn MemberCalls>) -> Self {
-        let store = store_of(&parts.engine);
+        let store: Arc<dyn SegmentStore> = parts.engine.clone();
         let (jobs, enforcement, conditions, hot_lists) = Default::default();
         Self { inner: Arc::new(parts), jobs, calls, store, enforcement, conditions, hot_lists }
     }
@@ -202,17 +202,12 @@ impl<E: Engine> GroupMember<E> {
         Err(Error::new(code, format!("this member cannot write its log: {fault}")).hint(hint))
     }
 
-    /// Commits a transaction through this member's writer.
+    /// Commits a transaction through this member's writer, under the policy of `author`.
     ///
     /// # Errors
     /// The reason for a rejection; `NOT_LEADER` if nothing was written; `UNKNOWN_OUTCOME` if it may have been,
     /// including at the deadline.
-    pub async fn transact(&self, incarnation: Incarnation, request: Request, deadline: Instant) -> Answer {
-        self.transact_as(None, incarnation, request, deadline).await
-    }
-
-    /// Like [`GroupMember::transact`], on behalf of `author` and under its policy.
-    pub(crate) async fn transact_as(
+    pub async fn transact(
         &self,
         author: Option<crate::engine::Author>,
         incarnation: Incarnation,
@@ -222,7 +217,7 @@ impl<E: Engine> GroupMember<E> {
         if let Some(pause) = self.inner.intake.pause_for(incarnation) {
             tokio::time::sleep(pause).await;
         }
-        let answer = self.inner.intake.submit_as(author, incarnation, request)?;
+        let answer = self.inner.intake.submit(author, incarnation, request)?;
         match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(unknown_outcome()),
@@ -258,18 +253,6 @@ impl<E: Engine> GroupMember<E> {
             _ => return Err(exists(name)),
         }
         self.committed().get(incarnation).ok_or_else(|| not_found(name))
-    }
-
-    /// Deletes a database.
-    ///
-    /// # Errors
-    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNKNOWN_OUTCOME`.
-    pub async fn drop_database(&self, name: &str) -> Result<Incarnation, Error> {
-        let incarnation = self.find(name, None).await?.incarnation;
-        match self.command(&self.deletion_of(incarnation)).await? {
-            CommandResult::Dropped(incarnation) => Ok(incarnation),
-            _ => Err(not_found(name)),
-        }
     }
 
     /// Proposes a command as the leader and waits until it is applied.

@@ -142,21 +142,12 @@ impl<E: Engine> Intake<E> {
         Self { shared }
     }
 
-    /// Queues a request of the embedding program, which has no principal and no policy, and returns a receiver for its
-    /// outcome. A resend of a request in flight gets the same outcome.
+    /// Queues a request, and returns a receiver for its outcome. A resend of a request in flight gets the same outcome. A
+    /// request of the server itself has no `author`.
     ///
     /// # Errors
     /// `DB_NOT_FOUND`, `TX_ID_REUSED`, `TX_TOO_LARGE`, `OVERLOADED`. Nothing is queued in these cases.
     pub fn submit(
-        &self,
-        incarnation: Incarnation,
-        request: Request,
-    ) -> Result<oneshot::Receiver<Answer>, Error> {
-        self.submit_as(None, incarnation, request)
-    }
-
-    /// Like [`Intake::submit`], on behalf of `author`.
-    pub(crate) fn submit_as(
         &self,
         author: Option<Author>,
         incarnation: Incarnation,
@@ -171,16 +162,6 @@ impl<E: Engine> Intake<E> {
     /// # Errors
     /// The same as [`Intake::submit`].
     pub fn submit_in(
-        &self,
-        chain: &RequestChain,
-        incarnation: Incarnation,
-        request: Request,
-    ) -> Result<Submitted, Error> {
-        self.submit_in_as(None, chain, incarnation, request)
-    }
-
-    /// Like [`Intake::submit_in`], on behalf of `author`.
-    pub(crate) fn submit_in_as(
         &self,
         author: Option<Author>,
         chain: &RequestChain,

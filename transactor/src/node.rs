@@ -25,7 +25,7 @@ use annals_transport::{
 use tokio::sync::watch;
 
 use crate::config::Config;
-use crate::engine::{Engine, store_of};
+use crate::engine::Engine;
 use crate::feed::contact;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo, access};
 use crate::health::{HealthMonitor, probe_storage};
@@ -85,7 +85,7 @@ impl<E: Engine> Node<E> {
         let source = SegmentSource::new(tls.clone(), nodes);
         let source = source
             .map_err(|error| Error::new(Code::Storage, format!("could not start a thread: {error}")))?;
-        store_of(&engine).set_remote_source(source);
+        engine.set_remote_source(source);
         let begun = Instant::now();
         let group = build(config, engine, &tls, &endpoint).await?;
         let replay = begun.elapsed();

@@ -79,7 +79,7 @@ impl Predictor {
     /// Evaluates `forms` on `db`, without provisional ids.
     pub(crate) fn transact(&self, db: &Db, forms: &Edn, now: i64) -> Result<Arc<TxBody>> {
         let (limits, functions) = (Limits::default(), &self.functions);
-        let context = Context { now, limits, functions, client_id: None, request_hash: 0 };
+        let context = Context { now, limits, functions, ..Context::default() };
         transact_as(db, forms, &context, &self.actor, None)
     }
 

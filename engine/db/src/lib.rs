@@ -65,8 +65,8 @@ pub use range::{Batch, Columns, Direction, Key, PackedBatch, PackedProbe, Probe,
 pub use schema::{Attribute, Cardinality, Schema, Unique};
 pub use transaction::{TxBody, TxHead};
 pub use tx::{
-    Call, Computation, Context, Expansion, Fuel, Function, Functions, Guard, Limits, NoFunctions, Update,
-    transact, transact_as,
+    Call, Computation, Context, Expansion, Fuel, Function, Functions, Guard, Limits, LogScans, NoFunctions,
+    Supervisor, Update, transact,
 };
 pub use value::{Value, ValueRef, ValueType};
 
@@ -90,7 +90,6 @@ pub mod internal {
     pub use crate::segment::succession::{Succession, leaves_of};
     pub use crate::text::words::without_case_and_accents;
     pub use crate::tx::REMOVE_COMPONENT;
-    pub use crate::tx::revert::log_scans::{LogScans, with_cancellable_scans};
 
     /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.
     /// Those that have lost a part to an excision there are marked in the new log too.

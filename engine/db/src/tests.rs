@@ -46,8 +46,7 @@ pub(crate) fn commit(db: &Db, text: &str) -> Db {
 
 /// As [`commit`], with the given time and client id.
 pub(crate) fn commit_at(db: &Db, text: &str, now: i64, client_id: Option<u128>) -> Db {
-    let context =
-        Context { now, limits: Limits::default(), functions: &NoFunctions, client_id, request_hash: 0 };
+    let context = Context { now, client_id, ..Context::default() };
     db.apply(&transact(db, &read_one(text).unwrap(), &context).unwrap()).unwrap()
 }
 

@@ -7,6 +7,7 @@
 
 mod ahead;
 mod calls;
+mod context;
 mod coverage;
 mod delete;
 mod directives;
@@ -40,9 +41,10 @@ use std::sync::Arc;
 use annals_edn::{Code, Edn, Error};
 
 use crate::Result;
-use crate::database::{Actor, Db, View};
+use crate::database::{Db, View};
 use crate::datoms::id::T;
 use crate::transaction::TxBody;
+pub use context::{Context, Supervisor};
 #[cfg(test)]
 pub(crate) use excise::end_excised;
 use functions::Caller;
@@ -52,25 +54,12 @@ pub use functions::{
 pub use guard::{Guard, WritePredicate};
 pub use limits::Limits;
 pub use principal::recorded_principal;
+pub use revert::log_scans::LogScans;
 pub use sequence::Sequence;
 
 /// The operation with which a replica retracts one component as a patch would. No retraction of that reference in the same
 /// transaction then detaches it, so the replica can add those that check it (docs/design/replica.md).
 pub const REMOVE_COMPONENT: &str = "annals.replica/remove";
-
-/// The inputs of an evaluation, other than the database value.
-pub struct Context<'a> {
-    /// the current time, in milliseconds since 1970; raised to the last `:db/txInstant` if it is earlier
-    pub now: i64,
-    /// the size limits of the transaction
-    pub limits: Limits,
-    /// the evaluator of stored functions
-    pub functions: &'a dyn Functions,
-    /// the transaction id that the client chose
-    pub client_id: Option<u128>,
-    /// 64-bit hash of the request bytes
-    pub request_hash: u64,
-}
 
 /// Evaluates `tx_data` against `db`. Apply the result to `db` to get the database after the transaction.
 ///
@@ -85,25 +74,7 @@ pub struct Context<'a> {
 /// # Errors
 /// The reason for the rejection, with its code, the index and path of the form, the attribute and the value.
 pub fn transact(db: &Db, tx_data: &Edn, context: &Context<'_>) -> Result<Arc<TxBody>> {
-    evaluate(db, tx_data, context, &Caller::new(context, None, None))
-}
-
-/// Like [`transact`], on behalf of `actor`. Stored functions see the actor, and its principal is recorded if the
-/// database has the attribute `:annals/principal`. With a `guard`, the transaction is subject to a row-level policy.
-///
-/// # Errors
-/// As [`transact`], and `POLICY_DENIED`.
-pub fn transact_as(
-    db: &Db,
-    tx_data: &Edn,
-    context: &Context<'_>,
-    actor: &Actor,
-    guard: Option<Guard<'_>>,
-) -> Result<Arc<TxBody>> {
-    evaluate(db, tx_data, context, &Caller::new(context, Some(actor), guard))
-}
-
-fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) -> Result<Arc<TxBody>> {
+    let caller = &Caller::new(context);
     if db.view() != View::default() || db.is_filtered() || db.is_restricted() {
         return Err(Error::new(
             Code::InvalidView,
@@ -144,7 +115,7 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
         // Upsert did not see the hidden entities, so the values that it found to be new may be taken.
         resolved.new_keys.clear();
     }
-    revival::check(readable, named, &directives, &body.datoms, &places)?;
+    revival::check(readable, named, &directives, &body.datoms, &places, caller)?;
     settle::check_unique(seen, &body.datoms, &resolved.new_keys, &places, caller.guard.is_some())?;
     predicates::check_composites(db, &body.datoms, &places, caller)?;
     mint::install(db, &made, &mut body.datoms)?;

@@ -3,7 +3,7 @@
 //! A warning is represented as the `STRICT_WARNING` error that it becomes in strict mode, so it has a hint and a span,
 //! and is located in its request like any other error.
 
-use crate::{Error, Code};
+use crate::{Code, Error};
 
 /// The detail of a warning that holds its code.
 pub const WARNING: &str = "warning";

@@ -6,4 +6,4 @@ pub(crate) mod functions;
 pub mod policy;
 mod predicate;
 mod stored_query;
-pub(crate) mod truncated_pulls;
+mod supervision;

@@ -49,7 +49,6 @@ pub use values::identify as resolve;
 
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::database_hooks::truncated_pulls::with_truncated_pulls;
     #[cfg(not(target_family = "wasm"))]
     pub use crate::functions::zones::zone_data_version;
     pub use crate::optimizations::{OPTIMIZATIONS, without_optimizations};

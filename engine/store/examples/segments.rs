@@ -40,13 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn with(db: &Db, text: &str) -> Result<Db, Box<dyn Error>> {
-    let context = Context {
-        now: 0,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: Some(u128::from(db.basis().0 + 1)),
-        request_hash: 0,
-    };
+    let context = Context { client_id: Some(u128::from(db.basis().0 + 1)), ..Context::default() };
     Ok(db.apply(&transact(db, &read_one(text)?, &context)?)?)
 }
 

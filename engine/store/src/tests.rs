@@ -40,13 +40,7 @@ pub(crate) fn backup() -> (tempfile::TempDir, Store) {
 }
 
 pub(crate) fn with(db: &Db, text: &str) -> Db {
-    let context = Context {
-        now: 5,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { now: 5, ..Context::default() };
     db.apply(&transact(db, &read_one(text).unwrap(), &context).unwrap()).unwrap()
 }
 

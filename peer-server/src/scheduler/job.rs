@@ -108,6 +108,12 @@ pub struct JobData {
     pub(super) scheduled: OnceLock<(Arc<Scheduler>, Quota)>,
 }
 
+impl annals_peer::db::Supervisor for Job {
+    fn cancellation(&self) -> &AtomicBool {
+        self.flag()
+    }
+}
+
 impl Job {
     /// Creates a job that is not yet queued.
     #[must_use]

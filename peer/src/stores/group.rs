@@ -15,11 +15,9 @@ use annals_query::Datalog;
 use annals_query::policy::Policies;
 use annals_store::standalone::Head;
 use annals_transactions::errors::not_applied;
-use annals_transactions::internal::{
-    HeldWarnings, Lookahead, Queued, evaluate_with_warnings, fence_for, fetch_ahead, rehearse,
-};
+use annals_transactions::internal::{HeldWarnings, Lookahead, Queued, fence_for, fetch_ahead};
 use annals_transactions::{
-    Author, Evaluated, Evaluator, Receipt, Request, RequestChain, catching_panics, report_as,
+    Author, Evaluated, Evaluation, Evaluator, Receipt, Request, RequestChain, catching_panics, report,
 };
 use annals_wire::db::not_found;
 use annals_wire::internal::as_final;
@@ -93,14 +91,20 @@ impl Engine {
         });
         fetch_ahead(
             queue,
+            now_ms(),
             |author, sent_id| author.map_or(Ok(None), |author| author.find_in(db, sent_id)),
-            |request, author| rehearse(&self.evaluator(), (db, request, author), now_ms()),
+            |evaluation| self.evaluator().rehearse(db, evaluation),
         );
         true
     }
 
     fn evaluator(&self) -> Evaluator<'_> {
-        Evaluator { limits: Limits::default(), functions: &self.functions, policies: &self.policies }
+        Evaluator {
+            limits: Limits::default(),
+            functions: &self.functions,
+            policies: &self.policies,
+            warnings: &self.warnings,
+        }
     }
 }
 
@@ -168,12 +172,14 @@ impl Group {
             } else {
                 let has_unsent = !group.is_empty();
                 let add = || catching_panics(|| group.add(engine, pending));
-                let (mut scans, mut lookahead) = (pending.scans.borrow_mut(), pending.lookahead.borrow_mut());
+                let mut lookahead = pending.lookahead.borrow_mut();
                 if lookahead.is_waiting(has_unsent) {
                     break;
                 }
-                let Some(outcome) = lookahead.attempt(&pending.request, has_unsent, || scans.in_writer(add))
-                else {
+                pending.scans.borrow_mut().begin();
+                let attempted = lookahead.attempt(&pending.request, has_unsent, add);
+                let mut scans = pending.scans.borrow_mut();
+                let Some(outcome) = attempted else {
                     scans.postpone();
                     break;
                 };
@@ -206,22 +212,22 @@ impl Group {
         if let Some(known) = author.find_in(&self.db, pending.sent_id)? {
             return known.replay(self.db.incarnation(), request);
         }
-        self.accept(engine, request, author).map_err(|error| {
-            match fence_for(request, author, &error).map(|fence| self.accept(engine, &fence, author)) {
+        self.accept(engine, request, pending).map_err(|error| {
+            match fence_for(request, author, &error).map(|fence| self.accept(engine, &fence, pending)) {
                 Some(Ok(_)) => as_final(error),
                 _ => error,
             }
         })
     }
 
-    fn accept(&mut self, engine: &Engine, request: &Request, author: &Author) -> Result<Receipt> {
+    fn accept(&mut self, engine: &Engine, request: &Request, pending: &Pending) -> Result<Receipt> {
         let incarnation = self.db.incarnation();
-        let Evaluated { after, body, encoded } = evaluate_with_warnings(
-            &engine.evaluator(),
-            (&self.db, request, Some(author)),
-            now_ms(),
-            &engine.warnings,
-        )?;
+        let evaluation = Evaluation {
+            author: Some(&pending.author),
+            log_scans: Some(&pending.scans),
+            ..Evaluation::new(request, now_ms())
+        };
+        let Evaluated { after, body, encoded } = engine.evaluator().evaluate(&self.db, &evaluation)?;
         (self.db, self.lineage) = (after, self.lineage.next(&encoded));
         self.bytes += encoded.len();
         let receipt =
@@ -251,7 +257,7 @@ impl Group {
         for (pending, outcome) in queue.drain(..self.outcomes.len()).zip(self.outcomes) {
             let Terms { with_datoms, response_bytes, .. } = pending.terms;
             let response = outcome.and_then(|receipt| {
-                let report = report_as(&engine.policies, &self.db, &receipt, &pending.author, with_datoms)?;
+                let report = report(&engine.policies, &self.db, &receipt, &pending.author, with_datoms)?;
                 let warnings = engine.warnings.of(&receipt, &pending.author);
                 let report = Some(fitted(v1::TransactionReport { warnings, ..report }, response_bytes));
                 Ok(v1::TransactResponse { report, replayed: receipt.replayed })

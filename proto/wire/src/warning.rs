@@ -1,7 +1,7 @@
 //! Converts warnings between their message and the `STRICT_WARNING` error that represents them in Rust.
 
 use annals_edn::internal::WARNING;
-use annals_edn::{Error, Code};
+use annals_edn::{Code, Error};
 
 use crate::{error_location, v1};
 
@@ -25,8 +25,7 @@ pub fn warning_to_wire(warning: &Error) -> v1::WarningDetail {
 /// The error that a warning becomes in strict mode.
 #[must_use]
 pub fn warning_as_error(warning: &v1::WarningDetail) -> Error {
-    let error =
-        Error::new(Code::StrictWarning, warning.message.as_str()).with(WARNING, &warning.code);
+    let error = Error::new(Code::StrictWarning, warning.message.as_str()).with(WARNING, &warning.code);
     let error = if warning.hint.is_empty() { error } else { error.hint(warning.hint.as_str()) };
     warning.place.iter().fold(error, error_location::with)
 }

@@ -1,11 +1,14 @@
 //! Evaluates a request against a database value.
 
+use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use annals_db::internal::{attempt_has_missed, outside_attempt};
 use annals_db::schema::built_in::attr;
-use annals_db::{Attribute, Context, Db, EntityId, Functions, Limits, T, TxBody, transact};
+use annals_db::{
+    Attribute, Context, Db, EntityId, Functions, Limits, LogScans, Supervisor, T, TxBody, transact,
+};
 use annals_edn::{Code, Edn, Error, Span};
 use annals_query::policy::Policies;
 use annals_wire::error_location::in_field;
@@ -18,7 +21,7 @@ use crate::author::Author;
 use crate::read_token::with_read_token;
 use crate::request::{DataFormat, Request};
 use crate::serializable::{Writes, locate_in_commit};
-use crate::warnings::{HeldWarnings, with_function_warnings};
+use crate::warnings::{HeldWarnings, function_warnings};
 
 /// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
 /// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
@@ -34,6 +37,31 @@ pub struct Evaluator<'a> {
     pub functions: &'a (dyn Functions + Send + Sync),
     /// The cache of prepared policies.
     pub policies: &'a Policies,
+    /// Receives the warnings about accepted transactions.
+    pub warnings: &'a HeldWarnings,
+}
+
+/// One evaluation of a request.
+#[derive(Clone, Copy)]
+pub struct Evaluation<'a> {
+    /// The transaction.
+    pub request: &'a Request,
+    /// Its sender, whose policy applies. A request that a server makes itself has none.
+    pub author: Option<&'a Author>,
+    /// The current time, in milliseconds since 1970.
+    pub now_ms: i64,
+    /// See [`Context::supervisor`].
+    pub supervisor: Option<&'a Arc<dyn Supervisor>>,
+    /// See [`Context::log_scans`].
+    pub log_scans: Option<&'a RefCell<LogScans>>,
+}
+
+impl<'a> Evaluation<'a> {
+    /// An evaluation without an author, which runs to its end.
+    #[must_use]
+    pub fn new(request: &'a Request, now_ms: i64) -> Evaluation<'a> {
+        Evaluation { request, author: None, now_ms, supervisor: None, log_scans: None }
+    }
 }
 
 /// An accepted transaction that is not committed yet.
@@ -46,6 +74,7 @@ pub struct Evaluated {
     pub encoded: Bytes,
 }
 
+#[derive(Clone, Copy, PartialEq)]
 enum Purpose {
     Commit,
     /// It only reads segments, and its result is discarded.
@@ -53,44 +82,44 @@ enum Purpose {
 }
 
 impl Evaluator<'_> {
-    /// Evaluates a request at the time `now_ms`, under the policy of its author if it has one, and applies it to
-    /// `value` with [`Db::apply`].
+    /// Evaluates a request, and applies it to `value` with [`Db::apply`].
     ///
     /// # Errors
     /// The reason why the transaction is rejected; store errors.
-    pub fn evaluate(
-        &self,
-        value: &Db,
-        request: &Request,
-        author: Option<&Author>,
-        now_ms: i64,
-    ) -> Result<Evaluated, Error> {
-        self.evaluate_checking((value, request, author), now_ms, None, Purpose::Commit)
+    pub fn evaluate(&self, value: &Db, evaluation: &Evaluation<'_>) -> Result<Evaluated, Error> {
+        self.run(value, evaluation, Purpose::Commit)
     }
 
-    fn evaluate_checking(
-        &self,
-        (value, request, author): (&Db, &Request, Option<&Author>),
-        now_ms: i64,
-        warnings: Option<&HeldWarnings>,
-        purpose: Purpose,
-    ) -> Result<Evaluated, Error> {
+    /// Reads the segments that [`Evaluator::evaluate`] would, and has no other effect.
+    pub fn rehearse(&self, value: &Db, evaluation: &Evaluation<'_>) {
+        drop(self.run(value, evaluation, Purpose::Rehearsal));
+    }
+
+    fn run(&self, value: &Db, evaluation: &Evaluation<'_>, purpose: Purpose) -> Result<Evaluated, Error> {
+        let Evaluation { request, author, now_ms, supervisor, log_scans } = *evaluation;
+        let truncated = RefCell::default();
+        // A warning may reveal hidden values.
+        let has_warnings = purpose == Purpose::Commit && !author.is_some_and(Author::has_read_policy);
         let context = Context {
             now: crate::fence::clock(request, value, now_ms),
             limits: self.limits,
             functions: self.functions,
             client_id: Some(request.tx_id),
             request_hash: request.request_hash,
+            supervisor,
+            log_scans,
+            warnings: has_warnings.then_some(&truncated),
+            ..Context::default()
         };
         let state = transaction_state(request);
         let mut whole = Span::default();
-        let (body, in_functions) = with_function_warnings(|| match request.is_serializable() {
+        let body = match request.is_serializable() {
             true => self.commit(value, state.as_ref(), author, &context),
             false => tx_data(value, request)
                 .inspect(|forms| whole = forms.span)
                 .and_then(|forms| self.transact(value, &forms, author, &context))
                 .map_err(|error| locate(error, request)),
-        });
+        };
         let body = body.map_err(|error| with_read_token(error, (value.incarnation(), value.basis())))?;
         let encoded = body.encode();
         if encoded.len() > MAX_BODY_BYTES && !has_changes_within_limit(&body, encoded.len()) {
@@ -98,13 +127,12 @@ impl Evaluator<'_> {
         }
         let apply = |before: &Db| {
             let evaluated = Evaluated { after: before.apply(&body)?, body, encoded: encoded.into() };
-            if let Some(held) = warnings.filter(|_| !author.is_some_and(Author::has_read_policy)) {
-                let located = |warning: Error| match &state {
-                    Some(state) => warning_to_wire(&locate_in_commit(warning.at(whole), state, 0)),
-                    None => warning_to_wire(&locate(warning.at(whole), request)),
-                };
-                held.add(&evaluated, in_functions.into_iter().map(located).collect());
-            }
+            let located = |warning: Error| match &state {
+                Some(state) => warning_to_wire(&locate_in_commit(warning.at(whole), state, 0)),
+                None => warning_to_wire(&locate(warning.at(whole), request)),
+            };
+            self.warnings
+                .add(&evaluated, function_warnings(&truncated.borrow()).into_iter().map(located).collect());
             Ok(evaluated)
         };
         match purpose {
@@ -144,24 +172,6 @@ impl Evaluator<'_> {
         let writes = Writes::new(self.policies, context, author.actor(), author.policy());
         writes.commit(value, state, &author.seal)
     }
-}
-
-/// As [`Evaluator::evaluate`], and adds the likely mistakes in an accepted transaction to `warnings`.
-///
-/// # Errors
-/// As [`Evaluator::evaluate`].
-pub fn evaluate_with_warnings(
-    evaluator: &Evaluator<'_>,
-    (value, request, author): (&Db, &Request, Option<&Author>),
-    now_ms: i64,
-    warnings: &HeldWarnings,
-) -> Result<Evaluated, Error> {
-    evaluator.evaluate_checking((value, request, author), now_ms, Some(warnings), Purpose::Commit)
-}
-
-/// Reads the segments that [`evaluate_with_warnings`] would, and has no other effect.
-pub fn rehearse(evaluator: &Evaluator<'_>, inputs: (&Db, &Request, Option<&Author>), now_ms: i64) {
-    drop(evaluator.evaluate_checking(inputs, now_ms, Some(&HeldWarnings::default()), Purpose::Rehearsal));
 }
 
 /// The state of a serializable transaction, if the request is a valid commit of one.

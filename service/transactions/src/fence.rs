@@ -62,8 +62,7 @@ pub(crate) fn check_fenced(request: &Request) -> Result<(), Error> {
     }
     if request.is_serializable() {
         // The client then runs the transaction again, which either commits or finds the reason.
-        let error =
-            Error::new(Code::TransactionConflict, "an earlier attempt of this commit was rejected");
+        let error = Error::new(Code::TransactionConflict, "an earlier attempt of this commit was rejected");
         return Err(as_final(error.with("cause", "interrupted")));
     }
     let message =

@@ -4,17 +4,16 @@
 //! [`fetch_ahead`], which *rehearses* the queued requests: it attempts them on the current value, and discards the results.
 //! Each request holds its segments until it is evaluated.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_db::internal::{Attempts, LogScans, overlapped};
+use annals_db::internal::{Attempts, LogScans, Supervisor, overlapped};
 use annals_edn::Error;
-use annals_query::Datalog;
 
 use crate::author::Author;
-use crate::evaluate::catching_panics;
+use crate::evaluate::{Evaluation, catching_panics};
 use crate::report::CommittedRequest;
 use crate::request::Request;
 
@@ -102,13 +101,12 @@ impl Lookahead {
         self.stage = if is_full || self.misses >= MAX_MISSES { Stage::Blocking } else { next };
     }
 
-    fn rehearse(&mut self, run: impl FnOnce() -> Result<(), Error>) {
-        let (started, stop) = (Instant::now(), Arc::<AtomicBool>::default());
-        let (time_left, flag) = (REHEARSAL_TIME.saturating_sub(self.rehearsal_time), Arc::clone(&stop));
-        let pace = move || flag.store(started.elapsed() >= time_left, Ordering::Relaxed);
-        // As in an evaluation, a revert does not scan much of the log.
-        let run = || LogScans::default().in_writer(|| catching_panics(run));
-        let is_complete = self.attempts.attempt(|| Datalog::interruptible(stop, pace, run)).is_some();
+    fn rehearse(&mut self, run: impl FnOnce(&Arc<dyn Supervisor>) -> Result<(), Error>) {
+        let started = Instant::now();
+        let deadline = started + REHEARSAL_TIME.saturating_sub(self.rehearsal_time);
+        let supervisor: Arc<dyn Supervisor> =
+            Arc::new(RehearsalDeadline { deadline, has_passed: false.into() });
+        let is_complete = self.attempts.attempt(|| catching_panics(|| run(&supervisor))).is_some();
         self.rehearsal_time += started.elapsed();
         if self.rehearsal_time >= REHEARSAL_TIME || self.attempts.has_failed() {
             self.stage = Stage::Blocking;
@@ -120,14 +118,31 @@ impl Lookahead {
     }
 }
 
+/// Interrupts a rehearsal that has used up its time.
+struct RehearsalDeadline {
+    deadline: Instant,
+    has_passed: AtomicBool,
+}
+
+impl Supervisor for RehearsalDeadline {
+    fn cancellation(&self) -> &AtomicBool {
+        &self.has_passed
+    }
+
+    fn pace(&self) {
+        self.has_passed.store(Instant::now() >= self.deadline, Ordering::Relaxed);
+    }
+}
+
 /// Takes each request of `queue` one dependent step further, if its fetches have ended and memory allows. If the first is
 /// then still waiting, this waits for the oldest fetches: at most one round trip, so that new requests can join.
 ///
 /// `find` looks up a transaction id as the writer does, and `rehearse` reads what the evaluation of a request would.
 pub fn fetch_ahead<'a>(
     queue: impl Iterator<Item = Queued<'a>>,
+    now_ms: i64,
     find: impl Fn(Option<&Author>, u128) -> Result<Option<CommittedRequest>, Error>,
-    rehearse: impl Fn(&Request, Option<&Author>),
+    rehearse: impl Fn(&Evaluation<'_>),
 ) {
     let (mut queue, started) = (Vec::from_iter(queue.take(WINDOW)), Instant::now());
     let mut held: usize = queue.iter().map(|queued| queued.lookahead.attempts.segments()).sum();
@@ -147,17 +162,29 @@ pub fn fetch_ahead<'a>(
                 return;
             }
             held -= lookahead.attempts.segments();
-            // The id is rarely known, so the evaluation does not wait for its lookup.
-            let is_known = Cell::new(false);
-            let step = |is_lookup: &bool| {
-                match is_lookup {
-                    true => is_known.set(find(author, sent_id)?.is_some()),
-                    false if is_known.get() => {}
-                    false => rehearse(request, author),
-                }
-                Ok(())
-            };
-            lookahead.rehearse(|| overlapped([true, false], step).collect());
+            lookahead.rehearse(|supervisor| {
+                // As in an evaluation, a revert does not scan much of the log.
+                let scans = RefCell::new(LogScans::default());
+                scans.borrow_mut().begin();
+                let evaluation = Evaluation {
+                    request,
+                    author,
+                    now_ms,
+                    supervisor: Some(supervisor),
+                    log_scans: Some(&scans),
+                };
+                // The id is rarely known, so the evaluation does not wait for its lookup.
+                let is_known = Cell::new(false);
+                let step = |is_lookup: &bool| {
+                    match is_lookup {
+                        true => is_known.set(find(author, sent_id)?.is_some()),
+                        false if is_known.get() => {}
+                        false => rehearse(&evaluation),
+                    }
+                    Ok(())
+                };
+                overlapped([true, false], step).collect()
+            });
             held += lookahead.attempts.segments();
         }
         if let Stage::Fetching(since) = lookahead.stage

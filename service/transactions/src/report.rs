@@ -70,12 +70,7 @@ impl CommittedRequest {
     }
 }
 
-/// Builds the report of a committed transaction, optionally with its datoms. `value` is any later value of the same
-/// database.
-///
-/// # Errors
-/// The body is corrupt; store errors.
-pub fn report(value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {
+fn full_report(value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {
     let spared = match value.has_excised() {
         true => Some(value.told(TxBody::decode(&receipt.body)?)?.encode().into()),
         false => None,
@@ -97,11 +92,12 @@ pub fn report(value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::Transac
     })
 }
 
-/// Like [`report`], with only what `author` can read.
+/// Builds the report of a committed transaction, optionally with its datoms. It has only what `author` can read. `value`
+/// is any later value of the same database.
 ///
 /// # Errors
 /// `UNKNOWN_OUTCOME` if the report cannot be built. Any other code would imply that the transaction had no effect.
-pub fn report_as(
+pub fn report(
     policies: &Policies,
     value: &Db,
     receipt: &Receipt,
@@ -123,11 +119,11 @@ fn readable_report(
     author: &Author,
     datoms: bool,
 ) -> Result<v1::TransactionReport, Error> {
-    let Some(policy) = author.policy() else { return report(value, receipt, datoms) };
+    let Some(policy) = author.policy() else { return full_report(value, receipt, datoms) };
     let body = TxBody::decode(&receipt.body)?;
     let readable = policies.report(value, value, &body, policy.read, author.actor())?;
     // The lineage is a hash over hidden data.
-    report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
+    full_report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
 }
 
 /// A transaction's datoms as columns. Attributes have the names of that time, so that a resend gets the same report.

@@ -11,16 +11,13 @@ use std::sync::Arc;
 use annals_db::tx::Sequence;
 use annals_db::{Actor, Context, Db, TxBody};
 use annals_edn::{Code, Error};
-use annals_query::policy::{Policies, Policy, Visibility};
+use annals_query::policy::{Policies, Policy, Requester, Visibility};
 use annals_wire::error_location::in_field;
-use annals_wire::internal::warning_to_wire;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 pub use conflict::Cause;
 pub use token::{Snapshot, TokenSeal};
 use truncated::{PatchGuard, PatchRecorder};
-
-use crate::warnings::with_function_warnings;
 
 /// The maximum number of writes in one transaction.
 const MAX_WRITES: usize = 1000;
@@ -85,7 +82,7 @@ impl<'a> Writes<'a> {
         if let Some(snapshot) = &snapshot {
             let read = self.policy.and_then(|policy| policy.read);
             let visibility =
-                read.map(|read| Visibility::new(self.policies, db, read, self.actor)).transpose()?;
+                read.map(|read| Visibility::new(self.policies, db, read, self.requester())).transpose()?;
             check::check(snapshot, db, visibility.as_ref())?;
             self.patch_guard = PatchGuard::new(snapshot.truncated.clone());
         }
@@ -104,6 +101,10 @@ impl<'a> Writes<'a> {
         Ok(body)
     }
 
+    fn requester(&self) -> Requester<'a> {
+        Requester { actor: self.actor, supervisor: self.context.supervisor }
+    }
+
     fn transact(
         &self,
         (branch, committed): (&Db, &Db),
@@ -119,27 +120,9 @@ impl<'a> Writes<'a> {
         let Some(patches) = recorder.finish() else { return Ok(body) };
         let read = self.policy.and_then(|policy| policy.read);
         let readable =
-            read.map(|read| self.policies.restrict(branch, committed, read, self.actor)).transpose()?;
+            read.map(|read| self.policies.restrict(branch, committed, read, self.requester())).transpose()?;
         self.patch_guard.check(readable.as_ref().unwrap_or(branch), &body, &patches).map(|()| body)
     }
-}
-
-/// As [`Writes::apply`] and [`Sequence::preview`], with the likely mistakes in the writes.
-///
-/// # Errors
-/// As those.
-pub fn preview_with_warnings<'a>(
-    evaluator: &Writes<'a>,
-    db: &'a Db,
-    writes: &[v1::TransactionData],
-    (seed, field): (u32, &str),
-) -> Result<(Db, Arc<TxBody>, Vec<v1::WarningDetail>), Error> {
-    let (applied, mut warnings) = with_function_warnings(|| evaluator.apply(db, writes, seed, field));
-    let (after, body) = applied?.preview()?;
-    if evaluator.policy.is_some_and(|policy| policy.read.is_some()) {
-        warnings.clear();
-    }
-    Ok((after, body, warnings.iter().map(warning_to_wire).collect()))
 }
 
 /// Attributes an error to write number `at` of a commit.

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use annals_edn::Error;
 use annals_edn::internal::WarningCode;
-use annals_query::internal::{MAX_WARNINGS, with_truncated_pulls};
+use annals_query::internal::MAX_WARNINGS;
 use annals_wire::v1;
 
 use crate::author::Author;
@@ -18,14 +18,14 @@ use crate::report::Receipt;
 /// The number of transactions whose warnings are held.
 const MAX_HELD: usize = 1024;
 
-/// Evaluates a transaction. Also returns the warnings about the pulls of its stored functions.
-pub fn with_function_warnings<T>(evaluate: impl FnOnce() -> T) -> (T, Vec<Error>) {
-    let (result, truncated) = with_truncated_pulls(evaluate);
+/// The warnings for a client, given those that [`annals_db::Context::warnings`] has received.
+#[must_use]
+pub fn function_warnings(truncated: &[Error]) -> Vec<Error> {
     let warnings = truncated.iter().take(MAX_WARNINGS).map(|warning| {
         let message = format!("in a stored function, {}", warning.message());
         WarningCode::PullTruncated.warning(message, warning.hint_text().unwrap_or_default())
     });
-    (result, warnings.collect())
+    warnings.collect()
 }
 
 /// The warnings of the transactions that a writer has evaluated recently. They are not stored in the log.

@@ -46,8 +46,7 @@ impl Store {
         self.clock += 1;
         // One transaction of a whole data set is part of what is measured, hence no limit to speak of.
         let limits = Limits { datoms: usize::MAX, bytes: usize::MAX, ..Limits::default() };
-        let context =
-            Context { now: self.clock, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
+        let context = Context { now: self.clock, limits, ..Context::default() };
         let body = transact(&self.db, tx_data, &context)?;
         self.db = self.db.apply(&body)?;
         Ok(body)

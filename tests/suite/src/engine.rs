@@ -123,20 +123,10 @@ impl EngineDatabase {
     }
 
     fn decide(&self, db: &Db, tx_data: &Edn) -> Result<(Db, Arc<TxBody>), Error> {
-        let context = Context {
-            now: self.now,
-            limits: Limits::default(),
-            functions: functions(),
-            client_id: None,
-            request_hash: 0,
-        };
-        let body = match self.dialect {
-            Dialect::Native => annals_db::transact(db, tx_data, &context)?,
-            dialect => {
-                let sender = Actor { principal: "key:test".into(), claims: Arc::default(), dialect };
-                annals_db::transact_as(db, tx_data, &context, &sender, None)?
-            }
-        };
+        let sender = Actor { principal: "key:test".into(), claims: Arc::default(), dialect: self.dialect };
+        let actor = (self.dialect != Dialect::Native).then_some(&sender);
+        let context = Context { now: self.now, functions: functions(), actor, ..Context::default() };
+        let body = annals_db::transact(db, tx_data, &context)?;
         Ok((db.apply(&body)?, body))
     }
 

@@ -22,8 +22,8 @@ use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_store::internal::{cache_of, carry_over, tidy_among};
 use annals_store::{Probe, RemoteSegments, Store};
-use annals_transactions::internal::{HeldWarnings, evaluate_with_warnings, rehearse};
-use annals_transactions::{Evaluated, Evaluator};
+use annals_transactions::internal::HeldWarnings;
+use annals_transactions::{Evaluated, Evaluation, Evaluator};
 use annals_transport::SegmentSource;
 use annals_transport::process::memory::{self, Reservation};
 use annals_wire::v1;
@@ -140,33 +140,13 @@ impl DbEngine {
         Ok(engine)
     }
 
-    /// Evaluates a request, under the policy of its author if it has one.
-    fn decide(
-        &self,
-        value: &Db,
-        request: &Request,
-        author: Option<&Author>,
-        now_ms: i64,
-    ) -> Result<Decision<Db>, Error> {
-        self.maintenance.poll(value);
-        let _reservation =
-            (request.tx_data.len() > SMALL_BYTES).then(|| self.reserve(request)).transpose()?;
-        let with_progress = |error| match author.and_then(Author::policy) {
-            // The progress of an index job reveals the size of the database.
-            Some(_) => error,
-            None => self.index_jobs.with_progress(error, value.incarnation()),
-        };
-        let Evaluated { after, body, encoded } =
-            evaluate_with_warnings(&self.evaluator(), (value, request, author), now_ms, &self.warnings)
-                .map_err(with_progress)?;
-        self.check_supported(after.schema())?;
-        let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
-        // The transaction's instant is a datom too.
-        Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
-    }
-
     fn evaluator(&self) -> Evaluator<'_> {
-        Evaluator { limits: self.limits, functions: &*self.functions, policies: &self.policies }
+        Evaluator {
+            limits: self.limits,
+            functions: &*self.functions,
+            policies: &self.policies,
+            warnings: &self.warnings,
+        }
     }
 
     fn has_word_indexes(&self) -> bool {
@@ -243,10 +223,6 @@ impl Engine for DbEngine {
         self.function_timeout
     }
 
-    fn segment_store(&self) -> &dyn SegmentStore {
-        self
-    }
-
     fn empty(&self, incarnation: Incarnation, options: Options) -> Db {
         Db::empty(incarnation, options)
     }
@@ -262,22 +238,26 @@ impl Engine for DbEngine {
         value.apply(&Arc::new(TxBody::decode(body)?))
     }
 
-    fn evaluate(&self, value: &Db, request: &Request, now_ms: i64) -> Result<Decision<Db>, Error> {
-        self.decide(value, request, None, now_ms)
+    fn evaluate(&self, value: &Db, evaluation: &Evaluation<'_>) -> Result<Decision<Db>, Error> {
+        let Evaluation { request, author, .. } = *evaluation;
+        self.maintenance.poll(value);
+        let _reservation =
+            (request.tx_data.len() > SMALL_BYTES).then(|| self.reserve(request)).transpose()?;
+        let with_progress = |error| match author.and_then(Author::policy) {
+            // The progress of an index job reveals the size of the database.
+            Some(_) => error,
+            None => self.index_jobs.with_progress(error, value.incarnation()),
+        };
+        let Evaluated { after, body, encoded } =
+            self.evaluator().evaluate(value, evaluation).map_err(with_progress)?;
+        self.check_supported(after.schema())?;
+        let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
+        // The transaction's instant is a datom too.
+        Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
-    fn evaluate_as(
-        &self,
-        value: &Db,
-        request: &Request,
-        author: &Author,
-        now_ms: i64,
-    ) -> Result<Decision<Db>, Error> {
-        self.decide(value, request, Some(author), now_ms)
-    }
-
-    fn rehearse(&self, value: &Db, request: &Request, author: Option<&Author>, now_ms: i64) {
-        rehearse(&self.evaluator(), (value, request, author), now_ms);
+    fn rehearse(&self, value: &Db, evaluation: &Evaluation<'_>) {
+        self.evaluator().rehearse(value, evaluation);
     }
 
     fn recorded_principal(&self, value: &Db, t: u64) -> Result<Option<Arc<str>>, Error> {
@@ -385,18 +365,14 @@ impl Engine for DbEngine {
         Ok(value)
     }
 
-    fn report(&self, value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {
-        annals_transactions::report(value, receipt, datoms)
-    }
-
-    fn report_as(
+    fn report(
         &self,
         value: &Db,
         receipt: &Receipt,
         author: &Author,
         datoms: bool,
     ) -> Result<v1::TransactionReport, Error> {
-        let report = annals_transactions::report_as(&self.policies, value, receipt, author, datoms)?;
+        let report = annals_transactions::report(&self.policies, value, receipt, author, datoms)?;
         Ok(v1::TransactionReport { warnings: self.warnings.of(receipt, author), ..report })
     }
 }

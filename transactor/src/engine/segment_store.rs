@@ -12,21 +12,25 @@ use super::Restored;
 use crate::machine::{RootHash, RootRef};
 
 /// Stores, replicates and garbage-collects the segments and roots of one member.
+///
+/// The defaults are those of an engine that keeps no segments.
 pub trait SegmentStore: Send + Sync {
     /// Sets the source of the segments that other nodes store. Called once, before any database is opened.
-    fn set_remote_source(&self, source: SegmentSource);
+    fn set_remote_source(&self, source: SegmentSource) {
+        let _ = source;
+    }
 
     /// Whether each member has its own store, as opposed to one that all members share.
-    fn is_local(&self) -> bool;
+    fn is_local(&self) -> bool {
+        false
+    }
 
     /// The store, if other processes may use it too.
-    #[doc(hidden)]
     fn shared(&self) -> Option<&Store> {
         None
     }
 
     /// The store, whether it is shared or not.
-    #[doc(hidden)]
     fn backing_store(&self) -> Option<&Store> {
         None
     }
@@ -35,33 +39,46 @@ pub trait SegmentStore: Send + Sync {
     ///
     /// # Errors
     /// The reason why it is not.
-    fn check_health(&self) -> Result<(), Error>;
+    fn check_health(&self) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Updates [`SegmentStore::is_absent`]. If a published root is missing, blocks to check that the store exists.
-    fn update_presence(&self, root_missing: bool);
+    fn update_presence(&self, root_missing: bool) {
+        let _ = root_missing;
+    }
 
     /// Whether the last check found no store at the configured location, for example because it is not mounted.
-    fn is_absent(&self) -> bool;
+    fn is_absent(&self) -> bool {
+        false
+    }
 
     /// Whether the member was configured with a new store and has not copied all its indexes there yet. It is not
     /// ready until then, so that the other members do not leave the old store too early.
-    fn is_migrating(&self) -> bool;
+    fn is_migrating(&self) -> bool {
+        false
+    }
 
     /// Records that the store contains every index that the member reads. Blocks briefly.
-    fn finish_migration(&self);
+    fn finish_migration(&self) {}
 
     /// Whether the store contains a segment.
-    fn contains(&self, hash: &RootHash) -> bool;
+    fn contains(&self, hash: &RootHash) -> bool {
+        let _ = hash;
+        false
+    }
 
     /// Returns the stored bytes of a segment, if the store contains it. Blocks, also to enforce the rate limit for
     /// serving segments.
     ///
     /// # Errors
     /// `DATA_LOSS` if it is corrupt; storage errors, also if the store is unreachable.
-    fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error>;
+    fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error> {
+        let _ = hash;
+        Ok(None)
+    }
 
     /// [`SegmentStore::get`] for each segment. The store may read them all at once.
-    #[doc(hidden)]
     fn get_all<'a>(
         &'a self,
         hashes: &'a [RootHash],
@@ -73,10 +90,12 @@ pub trait SegmentStore: Send + Sync {
     ///
     /// # Errors
     /// There is no store; storage errors.
-    fn put(&self, segments: Vec<Bytes>) -> Result<(), Error>;
+    fn put(&self, segments: Vec<Bytes>) -> Result<(), Error> {
+        let _ = segments;
+        Err(no_store())
+    }
 
     /// Like [`SegmentStore::put`], for the upload with this id, whose claims last for `lease`.
-    #[doc(hidden)]
     fn put_uploaded(&self, id: u128, lease: Duration, segments: Vec<Bytes>) -> Result<(), Error> {
         let _ = (id, lease);
         self.put(segments)
@@ -87,10 +106,12 @@ pub trait SegmentStore: Send + Sync {
     ///
     /// # Errors
     /// No reachable node has a segment; storage errors.
-    fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error>;
+    fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
+        let _ = (root, thorough);
+        Ok(())
+    }
 
     /// Like a thorough [`SegmentStore::fetch_missing`], but does not reset [`SegmentStore::has_missing_segments`].
-    #[doc(hidden)]
     fn repair(&self, root: &RootHash) -> Result<(), Error> {
         self.fetch_missing(root, true)
     }
@@ -114,35 +135,48 @@ pub trait SegmentStore: Send + Sync {
 
     /// Whether a read did not find a segment that the store should contain. A thorough
     /// [`SegmentStore::fetch_missing`] repairs this.
-    fn has_missing_segments(&self) -> bool;
+    fn has_missing_segments(&self) -> bool {
+        false
+    }
 
     /// Registers a published root of the database `name`, for readers that have access to the store only. Blocks.
     ///
     /// # Errors
     /// Storage errors.
-    fn register_root(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error>;
+    fn register_root(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
+        let _ = (incarnation, root, name);
+        Ok(())
+    }
 
     /// Whether `root` is registered under its number. A root is registered only once it is complete. Blocks.
     ///
     /// # Errors
     /// Storage errors.
-    fn is_registered(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error>;
+    fn is_registered(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
+        let _ = (incarnation, root);
+        Ok(true)
+    }
 
     /// Removes the name and the registered roots of a deleted database. Blocks.
     ///
     /// # Errors
     /// Storage errors.
-    fn unregister_database(&self, incarnation: Incarnation) -> Result<(), Error>;
+    fn unregister_database(&self, incarnation: Incarnation) -> Result<(), Error> {
+        let _ = incarnation;
+        Ok(())
+    }
 
     /// Writes the first root of a new database from an existing root whose segments the cluster has. Blocks.
     ///
     /// # Errors
     /// A segment is missing, or `root` is not a root.
-    fn restore_root(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error>;
+    fn restore_root(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
+        let _ = (incarnation, root);
+        Err(no_store())
+    }
 
     /// Checks that the cluster has all segments of the `root` of a bulk load. Returns `None` unless it follows `base`.
     /// Blocks.
-    #[doc(hidden)]
     fn loaded_root(
         &self,
         incarnation: Incarnation,
@@ -154,7 +188,9 @@ pub trait SegmentStore: Send + Sync {
     }
 
     /// Unpins roots that are no longer live, so that their segments can be collected.
-    fn release_roots(&self, roots: &[RootHash]);
+    fn release_roots(&self, roots: &[RootHash]) {
+        let _ = roots;
+    }
 
     /// Deletes the segments that are older than `min_age` and unreachable from `roots`, or only counts them in a dry
     /// run. Returns `None` if there is no store, or if it cannot be collected at the moment. Blocks.
@@ -166,11 +202,13 @@ pub trait SegmentStore: Send + Sync {
         roots: &[RootHash],
         min_age: Duration,
         dry_run: bool,
-    ) -> Result<Option<Collected>, Error>;
+    ) -> Result<Option<Collected>, Error> {
+        let _ = (roots, min_age, dry_run);
+        Ok(None)
+    }
 
     /// Like [`SegmentStore::collect_garbage`], but keeps what an unreadable root might reference instead of failing.
     /// `owners` has the database of each root, as far as it is known.
-    #[doc(hidden)]
     fn collect_around_damage(
         &self,
         roots: &[RootHash],
@@ -180,75 +218,6 @@ pub trait SegmentStore: Send + Sync {
     ) -> Result<Option<Collected>, Error> {
         let _ = owners;
         self.collect_garbage(roots, min_age, dry_run)
-    }
-}
-
-/// The store of an engine that keeps no segments.
-pub(super) struct NoStore;
-
-impl SegmentStore for NoStore {
-    fn set_remote_source(&self, _: SegmentSource) {}
-
-    fn is_local(&self) -> bool {
-        false
-    }
-
-    fn check_health(&self) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn update_presence(&self, _: bool) {}
-
-    fn is_absent(&self) -> bool {
-        false
-    }
-
-    fn is_migrating(&self) -> bool {
-        false
-    }
-
-    fn finish_migration(&self) {}
-
-    fn contains(&self, _: &RootHash) -> bool {
-        false
-    }
-
-    fn get(&self, _: &RootHash) -> Result<Option<Bytes>, Error> {
-        Ok(None)
-    }
-
-    fn put(&self, _: Vec<Bytes>) -> Result<(), Error> {
-        Err(no_store())
-    }
-
-    fn fetch_missing(&self, _: &RootHash, _: bool) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn has_missing_segments(&self) -> bool {
-        false
-    }
-
-    fn register_root(&self, _: Incarnation, _: &RootRef, _: &str) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn is_registered(&self, _: Incarnation, _: &RootRef) -> Result<bool, Error> {
-        Ok(true)
-    }
-
-    fn unregister_database(&self, _: Incarnation) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn restore_root(&self, _: Incarnation, _: &RootHash) -> Result<Restored, Error> {
-        Err(no_store())
-    }
-
-    fn release_roots(&self, _: &[RootHash]) {}
-
-    fn collect_garbage(&self, _: &[RootHash], _: Duration, _: bool) -> Result<Option<Collected>, Error> {
-        Ok(None)
     }
 }
 

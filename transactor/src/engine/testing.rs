@@ -13,7 +13,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Receipt;
-use super::{CommittedRequest, Decision, Engine, IndexJob, Request};
+use super::{Author, CommittedRequest, Decision, Engine, Evaluation, IndexJob, SegmentStore};
 use crate::encoding::{Reader, put_bytes};
 use crate::machine::{RootHash, RootRef, Tx};
 
@@ -105,6 +105,17 @@ impl Sum {
     }
 }
 
+impl SegmentStore for Sums {
+    fn fetch_missing(&self, _: &RootHash, _: bool) -> Result<(), Error> {
+        if let Some(fetches) = &self.fetches {
+            let (handle, released) = oneshot::channel();
+            drop(fetches.send(handle));
+            drop(released.blocking_recv());
+        }
+        Ok(())
+    }
+}
+
 impl Engine for Sums {
     type Value = Sum;
 
@@ -128,15 +139,6 @@ impl Engine for Sums {
         self.fetches.is_some()
     }
 
-    fn hold(&self, _: &RootHash, _: bool) -> Result<(), Error> {
-        if let Some(fetches) = &self.fetches {
-            let (handle, released) = oneshot::channel();
-            drop(fetches.send(handle));
-            drop(released.blocking_recv());
-        }
-        Ok(())
-    }
-
     fn build(&self, value: &Sum, job: &IndexJob) -> Result<RootRef, Error> {
         let hash = *blake3::hash(&[&job.build.to_be_bytes()[..], &job.lineage.0].concat()).as_bytes();
         let store = self.store.as_ref().expect("only asked to build where there is a store");
@@ -153,7 +155,8 @@ impl Engine for Sums {
         value.after(body)
     }
 
-    fn evaluate(&self, value: &Sum, request: &Request, now_ms: i64) -> Result<Decision<Sum>, Error> {
+    fn evaluate(&self, value: &Sum, evaluation: &Evaluation<'_>) -> Result<Decision<Sum>, Error> {
+        let Evaluation { request, now_ms, .. } = *evaluation;
         let (t, instant) = (value.t + 1, now_ms.max(value.instant));
         let total = value.total_after(&request.tx_data)?;
         let mut body = BytesMut::new();
@@ -176,7 +179,13 @@ impl Engine for Sums {
         Ok(Some(CommittedRequest { t, request_hash, body }))
     }
 
-    fn report(&self, _: &Sum, receipt: &Receipt, _: bool) -> Result<v1::TransactionReport, Error> {
+    fn report(
+        &self,
+        _: &Sum,
+        receipt: &Receipt,
+        _: &Author,
+        _: bool,
+    ) -> Result<v1::TransactionReport, Error> {
         Ok(v1::TransactionReport { t: receipt.t, ..v1::TransactionReport::default() })
     }
 }

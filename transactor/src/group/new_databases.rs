@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 
 use annals_db::Incarnation;
-use annals_edn::{Error, Code};
+use annals_edn::{Code, Error};
 use annals_store::internal::is_self_contained;
 use annals_transport::Caller;
 use annals_transport::auth::identity::Role;
@@ -228,8 +228,5 @@ fn exposed(Lift { wider, restricted, .. }: Lift<'_>, name: &str) -> Error {
          the copy can name the policy with --lift",
         wider.name
     );
-    Error::new(Code::AccessWidened, message)
-        .hint(hint)
-        .with("database", name)
-        .with("grant", &restricted.name)
+    Error::new(Code::AccessWidened, message).hint(hint).with("database", name).with("grant", &restricted.name)
 }

@@ -371,7 +371,13 @@ mod tests {
         let mut engine = DbEngine::default();
         engine.store = Some(store.clone());
         let said = Request::new(1, Bytes::from_static(b"[{:db/doc \"cold\"}]"));
-        let db = engine.evaluate(&Db::empty(incarnation, Options::default()), &said, 1).unwrap().after;
+        let db = engine
+            .evaluate(
+                &Db::empty(incarnation, Options::default()),
+                &annals_transactions::Evaluation::new(&said, 1),
+            )
+            .unwrap()
+            .after;
         let build = Build { incarnation, raft_index: 1 };
         let root = annals_db::build::build(&db, build, Lineage::default(), &mut store.sink()).unwrap();
         let all = store.open_root(incarnation, root).unwrap().0.reachable().unwrap();

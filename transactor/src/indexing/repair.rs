@@ -149,7 +149,7 @@ async fn replace_root<E: Engine>(group: &GroupMember<E>, slot: &DatabaseSlot<E>)
         if is_due() && slot.root().is_some_and(|root| root.covers_t == slot.t()) {
             // The state machine accepts a root only if it covers a new transaction.
             let empty = Request::new(uuid::Uuid::now_v7().as_u128(), Bytes::from_static(b"[]"));
-            group.transact(slot.incarnation, empty, Instant::now() + CATCH_UP_TIMEOUT).await?;
+            group.transact(None, slot.incarnation, empty, Instant::now() + CATCH_UP_TIMEOUT).await?;
         }
         group.checkpoint(&slot.name).await
     };

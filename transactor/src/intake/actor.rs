@@ -3,6 +3,7 @@
 //! Callers and the completion task briefly lock the inbox. All other state belongs to the thread that has claimed the
 //! actor.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -44,7 +45,7 @@ pub(super) struct Work {
     /// The rejection for which a fence was proposed. The request finds that fence if it is evaluated again.
     pub(super) fenced_by: Option<Error>,
     /// What its reverts have read of the log outside the evaluator.
-    pub(super) scans: LogScans,
+    pub(super) scans: RefCell<LogScans>,
     /// The segments that were fetched for it before its evaluation.
     pub(super) lookahead: Lookahead,
 }
@@ -177,7 +178,7 @@ impl<E: Engine> Actor<E> {
             arrived,
             stages,
             fenced_by: None,
-            scans: LogScans::default(),
+            scans: RefCell::default(),
             lookahead: Lookahead::default(),
         });
         Ok(true)
@@ -212,7 +213,7 @@ impl<E: Engine> Actor<E> {
             state.is_scanning = false;
             state.unpark();
             if let Some(work) = state.queue.iter_mut().find(|work| work.order == order) {
-                work.scans = scans;
+                work.scans = RefCell::new(scans);
             }
         }
     }

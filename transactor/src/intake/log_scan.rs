@@ -22,12 +22,12 @@ pub(super) fn park<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
-    mut work: Work,
+    work: Work,
 ) {
     let stop = actor.pending.reopen(work.request.tx_id);
     if let Some(owner) = shared.workers.shared().filter(|_| !state.is_scanning) {
         state.is_scanning = true;
-        let (own_actor, order, mut scans) = (Arc::clone(actor), work.order, std::mem::take(&mut work.scans));
+        let (own_actor, order, mut scans) = (Arc::clone(actor), work.order, work.scans.take());
         let run = move || {
             scan(&owner, &own_actor, &mut scans, &stop);
             own_actor.end_scan(order, scans);

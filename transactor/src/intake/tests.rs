@@ -66,7 +66,7 @@ impl Rig {
     }
 
     fn submit(&self, id: u128, text: &str) -> Result<oneshot::Receiver<Answer>, Error> {
-        self.intake.submit(DB, Request::new(id, Bytes::from(text.to_owned())))
+        self.intake.submit(None, DB, Request::new(id, Bytes::from(text.to_owned())))
     }
 
     async fn transact(&self, id: u128, text: &str) -> Answer {
@@ -161,8 +161,8 @@ async fn a_poisoned_epoch_loses_and_repeats_nothing() {
 async fn what_is_too_large_or_of_no_database_is_refused_at_once() {
     let rig = Rig::start(None).await;
     let huge = Request::new(1, Bytes::from(vec![b' '; MAX_REQUEST_BYTES + 1]));
-    assert_eq!(rig.intake.submit(DB, huge).unwrap_err().code(), Code::TransactionTooLarge);
-    let lost = rig.intake.submit(Incarnation(1), Request::new(1, Bytes::new()));
+    assert_eq!(rig.intake.submit(None, DB, huge).unwrap_err().code(), Code::TransactionTooLarge);
+    let lost = rig.intake.submit(None, Incarnation(1), Request::new(1, Bytes::new()));
     assert_eq!(lost.unwrap_err().code(), Code::DbNotFound);
     rig.stop().await;
 }
@@ -275,7 +275,7 @@ async fn a_killed_process_loses_no_acknowledged_transaction() {
 fn submit_all(rig: &Rig, chain: &RequestChain, texts: &[(u128, &str)]) -> Vec<oneshot::Receiver<Answer>> {
     let hand_in = |(id, text): &(u128, &str)| {
         let request = Request::new(*id, Bytes::from((*text).to_owned()));
-        match rig.intake.submit_in(chain, DB, request).unwrap() {
+        match rig.intake.submit_in(None, chain, DB, request).unwrap() {
             Submitted::Queued(answer) => answer,
             Submitted::Joined(_) => panic!("transaction {id} is under way already"),
         }
@@ -373,7 +373,7 @@ async fn a_resumed_stream_joins_what_is_under_way() {
     rig.intake.shared.gate.poison(epoch);
     let calls = submit_all(&rig, &old, &[(1, "add 1"), (2, "cas -1 0"), (3, "add 1")]);
     let request = Request::new(2, Bytes::from_static(b"cas -1 0"));
-    match rig.intake.submit_in(&new, DB, request).unwrap() {
+    match rig.intake.submit_in(None, &new, DB, request).unwrap() {
         Submitted::Joined(answer) => {
             assert_eq!(codes(calls).await, [None, Some(Code::CasFailed), Some(Code::NotApplied)]);
             assert_eq!(codes(vec![answer]).await, [Some(Code::CasFailed)]);

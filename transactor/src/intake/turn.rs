@@ -2,6 +2,7 @@
 //! requests until the turn ends. A request that misses a segment ends it, and the next turn fetches ahead for the queue.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use annals_edn::Error;
@@ -16,7 +17,7 @@ use super::actor::{Actor, DeferredRefusal, EvaluatorState, Speculation, Work};
 use super::gate::{Epoch, Phase};
 use super::interrupt::interruptible;
 use super::{Receipt, Shared, log_scan};
-use crate::engine::{Author, CommittedRequest, Decision, Engine, Request, find_as};
+use crate::engine::{Author, CommittedRequest, Decision, Engine, Evaluation, find_as};
 use crate::machine::{Lineage, RECOVERY_VERSION, Section, Tx};
 use crate::raft::{not_leader, unknown_outcome};
 
@@ -202,9 +203,8 @@ fn look_ahead<E: Engine>(engine: &E, state: &mut EvaluatorState<E>, now_ms: i64)
         author: author.as_ref(),
         sent_id: *sent_id,
     });
-    let rehearse =
-        |request: &Request, author: Option<&Author>| engine.rehearse(value, request, author, now_ms);
-    fetch_ahead(queue, |author, sent_id| find(engine, value, author, sent_id), rehearse);
+    let rehearse = |evaluation: &Evaluation<'_>| engine.rehearse(value, evaluation);
+    fetch_ahead(queue, now_ms, |author, sent_id| find(engine, value, author, sent_id), rehearse);
 }
 
 fn find<E: Engine>(
@@ -257,15 +257,17 @@ fn one<E: Engine>(
             return None;
         }
     }
-    let evaluate = || evaluated(engine, actor, value, &work.request, author, now_ms);
-    let evaluate = || work.stages.evaluate(&actor.slot.name, || work.scans.in_writer(evaluate));
+    work.scans.get_mut().begin();
+    let evaluation =
+        Evaluation { author, log_scans: Some(&work.scans), ..Evaluation::new(&work.request, now_ms) };
+    let evaluate = || work.stages.evaluate(&actor.slot.name, || evaluated(engine, actor, value, evaluation));
     let Some(outcome) = work.lookahead.attempt(&work.request, has_unsent, evaluate) else {
         state.queue.push_front(work);
         return None;
     };
     work.lookahead = Lookahead::default();
     match outcome {
-        Err(_) if work.scans.is_needed() => {
+        Err(_) if work.scans.borrow().is_needed() => {
             log_scan::park(shared, actor, state, work);
             None
         }
@@ -313,24 +315,28 @@ fn evaluated_fence<E: Engine>(
     if shared.committed.rules().cluster_version() < RECOVERY_VERSION {
         return None;
     }
-    let evaluate = || catching_panics(|| shared.engine.evaluate_as(value, &fence, author, now_ms));
-    interruptible(&Arc::default(), shared.engine.function_timeout(), evaluate).ok()
+    let evaluation = Evaluation { author: Some(author), ..Evaluation::new(&fence, now_ms) };
+    supervised(&*shared.engine, value, evaluation, &Arc::default()).ok()
 }
 
 fn evaluated<E: Engine>(
     engine: &E,
     actor: &Actor<E>,
     value: &E::Value,
-    request: &Request,
-    author: Option<&Author>,
-    now_ms: i64,
+    evaluation: Evaluation<'_>,
 ) -> Result<Decision<E::Value>, Error> {
-    let evaluate = || match author {
-        Some(author) => engine.evaluate_as(value, request, author, now_ms),
-        None => engine.evaluate(value, request, now_ms),
-    };
-    let timeout = engine.function_timeout();
-    actor.pending.evaluate(request.tx_id, |stop| interruptible(stop, timeout, || catching_panics(evaluate)))
+    actor.pending.evaluate(evaluation.request.tx_id, |stop| supervised(engine, value, evaluation, stop))
+}
+
+fn supervised<E: Engine>(
+    engine: &E,
+    value: &E::Value,
+    evaluation: Evaluation<'_>,
+    stop: &Arc<AtomicBool>,
+) -> Result<Decision<E::Value>, Error> {
+    interruptible(stop, engine.function_timeout(), |supervisor| {
+        catching_panics(|| engine.evaluate(value, &Evaluation { supervisor: Some(supervisor), ..evaluation }))
+    })
 }
 
 fn receipt<E: Engine>(actor: &Actor<E>, t: u64, tx: &Tx, lineage: Lineage) -> Receipt {

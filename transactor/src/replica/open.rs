@@ -76,7 +76,7 @@ impl<E: Engine> Replica<E> {
         state: &State,
         adopted: &BTreeMap<Incarnation, RootRef>,
     ) -> Result<Vec<OpenedDatabase<E>>, Error> {
-        let (store, is_member_down) = (self.engine.segment_store(), AtomicBool::new(false));
+        let (store, is_member_down) = (&*self.engine, AtomicBool::new(false));
         let open = |&(incarnation, database): &(&Incarnation, &Database)| {
             let options: Options = database.options;
             let (mut failure, begun) = (None, Instant::now());

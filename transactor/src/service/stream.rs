@@ -142,12 +142,7 @@ impl<E: Engine> StreamWriter for IntakeWriter<E> {
         chain: &RequestChain,
     ) -> Result<(Outcome<Receipt>, bool), Error> {
         Ok(
-            match self.group.parts().intake.submit_in_as(
-                Some(author),
-                chain,
-                self.slot.incarnation,
-                request,
-            )? {
+            match self.group.parts().intake.submit_in(Some(author), chain, self.slot.incarnation, request)? {
                 Submitted::Queued(outcome) => (outcome, false),
                 Submitted::Joined(outcome) => (outcome, true),
             },

@@ -80,8 +80,7 @@ async fn commit<E: Engine>(
     deadline: Instant,
 ) -> Result<v1::TransactResponse, Error> {
     let slot = group.find(name, incarnation).await?;
-    let receipt: Receipt =
-        group.transact_as(Some(author.clone()), slot.incarnation, request, deadline).await?;
+    let receipt: Receipt = group.transact(Some(author.clone()), slot.incarnation, request, deadline).await?;
     response(group, &slot.tip().value, &receipt, &author, terms)
 }
 
@@ -115,7 +114,7 @@ pub(super) fn response<E: Engine>(
     author: &Author,
     (datoms, max_bytes): (bool, usize),
 ) -> Result<v1::TransactResponse, Error> {
-    let report = || group.parts().engine.report_as(value, receipt, author, datoms);
+    let report = || group.parts().engine.report(value, receipt, author, datoms);
     let report = if receipt.replayed || author.policy().is_some() { run_blocking(report) } else { report() }?;
     Ok(v1::TransactResponse { report: Some(fitted(report, max_bytes)), replayed: receipt.replayed })
 }

@@ -152,7 +152,7 @@ impl Node {
         let id = request.tx_id;
         let deadline = Instant::now() + CALL_TIME;
         if self.planted != Some(Planted::EarlyAnswer) {
-            return self.group.transact(db, request, deadline).await.map(|receipt| receipt.t);
+            return self.group.transact(None, db, request, deadline).await.map(|receipt| receipt.t);
         }
         let engine = Arc::clone(&self.group.parts().engine);
         let evaluated = async {
@@ -165,7 +165,7 @@ impl Node {
         };
         tokio::select! {
             biased;
-            answer = self.group.transact(db, request, deadline) => answer.map(|receipt| receipt.t),
+            answer = self.group.transact(None, db, request, deadline) => answer.map(|receipt| receipt.t),
             t = evaluated => Ok(t),
         }
     }

@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::engine::Receipt;
 use crate::engine::testing::{Sum, Sums};
-use crate::engine::{CommittedRequest, Decision, Engine, IndexJob, Request};
+use crate::engine::{Author, CommittedRequest, Decision, Engine, Evaluation, IndexJob, SegmentStore};
 use crate::machine::{Command, RootRef, State};
 
 /// What is broken.
@@ -59,6 +59,8 @@ impl Tested {
     }
 }
 
+impl SegmentStore for Tested {}
+
 impl Engine for Tested {
     type Value = Sum;
 
@@ -80,13 +82,13 @@ impl Engine for Tested {
         self.sums.apply(value, &renumbered.freeze())
     }
 
-    fn evaluate(&self, value: &Sum, request: &Request, now_ms: i64) -> Result<Decision<Sum>, Error> {
+    fn evaluate(&self, value: &Sum, evaluation: &Evaluation<'_>) -> Result<Decision<Sum>, Error> {
         let mut value = value.clone();
         if self.planted == Some(Planted::RawClock) {
             value.instant = 0;
         }
-        let decision = self.sums.evaluate(&value, request, now_ms)?;
-        self.evaluated.lock().unwrap().insert(request.tx_id, decision.t);
+        let decision = self.sums.evaluate(&value, evaluation)?;
+        self.evaluated.lock().unwrap().insert(evaluation.request.tx_id, decision.t);
         Ok(decision)
     }
 
@@ -110,8 +112,14 @@ impl Engine for Tested {
         self.sums.rebase(value, root, name)
     }
 
-    fn report(&self, value: &Sum, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {
-        self.sums.report(value, receipt, datoms)
+    fn report(
+        &self,
+        value: &Sum,
+        receipt: &Receipt,
+        author: &Author,
+        datoms: bool,
+    ) -> Result<v1::TransactionReport, Error> {
+        self.sums.report(value, receipt, author, datoms)
     }
 }
 

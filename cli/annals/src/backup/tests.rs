@@ -35,13 +35,7 @@ fn history(store: &Store, incarnation: Incarnation, states: u64, hour: i64) -> V
     let (mut db, mut roots) = (Db::empty(incarnation, Options::default()), Vec::new());
     let mut lineage = Lineage::default();
     for t in 1..=states {
-        let context = Context {
-            now: hour * 3_600_000 + t as i64,
-            limits: Limits::default(),
-            functions: &NoFunctions,
-            client_id: None,
-            request_hash: 0,
-        };
+        let context = Context { now: hour * 3_600_000 + t as i64, ..Context::default() };
         let forms = annals_edn::read_one(&format!("[{{:db/doc \"{t}\"}}]")).unwrap();
         let body = transact(&db, &forms, &context).unwrap();
         lineage = lineage.next(&body.encode());
@@ -182,7 +176,7 @@ async fn a_clone_of_a_standalone_store_has_every_acknowledged_transaction() {
     let (source, reporter) = (Source::Store(Store::open(&from).unwrap()), Reporter::new(|_| ()));
     for t in 1..=6 {
         let limits = Limits::default();
-        let context = Context { now: t, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
+        let context = Context { now: t, limits, ..Context::default() };
         let forms = annals_edn::read_one(&format!("[{{:db/doc \"{t}\"}}]")).unwrap();
         log.append(&[transact(&log.tip().unwrap().db.fork(), &forms, &context).unwrap()]).unwrap();
         if t % 3 == 0 {

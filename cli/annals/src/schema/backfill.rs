@@ -55,7 +55,10 @@ pub async fn run(
                         client.sync(database, None, annals_client::DEFAULT_TIMEOUT).await?;
                     }
                     Err(error)
-                        if matches!(error.code(), Code::AttrPred | Code::EntityPred | Code::EntityAttr | Code::ReferenceNotFound) =>
+                        if matches!(
+                            error.code(),
+                            Code::AttrPred | Code::EntityPred | Code::EntityAttr | Code::ReferenceNotFound
+                        ) =>
                     {
                         let hint = "correct the entity, or first apply a file that removes this constraint";
                         return Err(

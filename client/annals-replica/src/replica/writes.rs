@@ -222,7 +222,9 @@ impl Replica {
         let has_diverged = code == Code::Diverged || (code == Code::TransactionIdReused && !fits);
         // Unless its ids are from this history, they would show the values of unrelated entities.
         let (is_here, is_evaluated) = match code {
-            Code::CasFailed | Code::DatomsConflict | Code::CallConflict | Code::RevertConflict => (true, entry.stored.draft.is_none()),
+            Code::CasFailed | Code::DatomsConflict | Code::CallConflict | Code::RevertConflict => {
+                (true, entry.stored.draft.is_none())
+            }
             _ if has_diverged && !entry.belongs_to(&incarnation) => {
                 *status = encode_error(&deleted());
                 (false, false)

@@ -4,7 +4,7 @@
 //! It defines the trait that the query engine implements, and the arguments of a call, but not the grammar of bodies.
 //! The expansion and validation stages use it. [`Fuel`] bounds every call.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
@@ -14,9 +14,10 @@ use crate::database::{Actor, Db};
 use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
-use crate::tx::Context;
+use crate::tx::context::{Context, Supervisor};
 use crate::tx::guard::Guard;
 use crate::tx::refusal::ends_the_stage;
+use crate::tx::revert::log_scans::LogScans;
 
 /// The prefix of tempids that functions generate. Users would not write it, and the report omits such tempids.
 pub(super) const NEW_TEMPID: &str = "\u{1}new ";
@@ -45,7 +46,6 @@ pub trait Functions: Sync {
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn>;
 
     /// Calls `run` with functions whose calls leave no trace, to learn which segments a later call will read.
-    #[doc(hidden)]
     fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
         run(&NoFunctions);
     }
@@ -88,6 +88,8 @@ pub struct Expansion {
     pub tx_data: Edn,
     /// by ascending form; may be empty if no two of them can be about the same value
     pub updates: Vec<Update>,
+    /// a `PULL_TRUNCATED` warning for each attribute that its `:where` has read only in part
+    pub warnings: Vec<Error>,
 }
 
 /// A value in a returned form that may have been computed from an old value of the same attribute.
@@ -127,6 +129,8 @@ pub struct Call<'a> {
     pub tempids: &'a Cell<u64>,
     /// must be asked about each tempid among the arguments that is read as an entity
     pub entity_of_tempid: TempidLookup<'a>,
+    /// interrupts the call
+    pub supervisor: Option<&'a dyn Supervisor>,
 }
 
 impl Call<'_> {
@@ -231,6 +235,9 @@ pub(super) struct Caller<'a> {
     pub(super) functions: &'a dyn Functions,
     pub(super) actor: Option<&'a Actor>,
     pub(super) guard: Option<Guard<'a>>,
+    pub(super) supervisor: Option<&'a dyn Supervisor>,
+    pub(super) log_scans: Option<&'a RefCell<LogScans>>,
+    warnings: Option<&'a RefCell<Vec<Error>>>,
     pub(super) fuel: Fuel,
     /// the fuel that is left for [`Caller::ahead`]
     spare_fuel: Cell<u64>,
@@ -238,14 +245,18 @@ pub(super) struct Caller<'a> {
 }
 
 impl<'a> Caller<'a> {
-    pub(super) fn new(
-        context: &Context<'a>,
-        actor: Option<&'a Actor>,
-        guard: Option<Guard<'a>>,
-    ) -> Caller<'a> {
-        let fuel = Fuel::new(context.limits.fuel);
-        let spare_fuel = Cell::new(context.limits.fuel / SPARE_FUEL_SHARE);
-        Caller { functions: context.functions, actor, guard, fuel, spare_fuel, tempids: Cell::new(0) }
+    pub(super) fn new(context: &Context<'a>) -> Caller<'a> {
+        Caller {
+            functions: context.functions,
+            actor: context.actor,
+            guard: context.guard,
+            supervisor: context.supervisor.map(|supervisor| &**supervisor as _),
+            log_scans: context.log_scans,
+            warnings: context.warnings,
+            fuel: Fuel::new(context.limits.fuel),
+            spare_fuel: Cell::new(context.limits.fuel / SPARE_FUEL_SHARE),
+            tempids: Cell::new(0),
+        }
     }
 
     /// Calls `hint` with a copy of this caller, whose calls do not affect the transaction.
@@ -253,7 +264,7 @@ impl<'a> Caller<'a> {
         self.functions.ahead(&|functions| {
             let (spare, tempids) = (self.spare_fuel.get(), Cell::new(0));
             let (fuel, spare_fuel) = (Fuel::new(spare), Cell::new(spare));
-            let copy = Caller { functions, actor: self.actor, guard: self.guard, fuel, spare_fuel, tempids };
+            let copy = Caller { functions, warnings: None, fuel, spare_fuel, tempids, ..*self };
             hint(&copy);
             self.spare_fuel.set(copy.fuel.left().saturating_sub(spare.saturating_sub(copy.spare_fuel.get())));
         });
@@ -272,10 +283,18 @@ impl<'a> Caller<'a> {
         entity_of_tempid: TempidLookup<'_>,
     ) -> Result<Expansion> {
         self.fuel.burn(1)?;
-        self.call_acting(
-            function,
-            Call { db, args, fuel: &self.fuel, tempids: &self.tempids, entity_of_tempid },
-        )
+        let supervisor = self.supervisor;
+        let call = Call { db, args, fuel: &self.fuel, tempids: &self.tempids, entity_of_tempid, supervisor };
+        let expansion = self.call_acting(function, call)?;
+        if let Some(known) = self.warnings {
+            let mut known = known.borrow_mut();
+            for warning in &expansion.warnings {
+                if known.iter().all(|it| it.message() != warning.message()) {
+                    known.push(warning.clone());
+                }
+            }
+        }
+        Ok(expansion)
     }
 
     /// As [`Caller::call`], for a result that does not become part of the transaction.
@@ -287,7 +306,10 @@ impl<'a> Caller<'a> {
         entity_of_tempid: TempidLookup<'_>,
         fuel: &Fuel,
     ) -> Result<Expansion> {
-        self.call_acting(function, Call { db, args, fuel, tempids: &Cell::new(0), entity_of_tempid })
+        self.call_acting(
+            function,
+            Call { db, args, fuel, tempids: &Cell::new(0), entity_of_tempid, supervisor: self.supervisor },
+        )
     }
 
     fn call_acting(&self, function: &Function, call: Call<'_>) -> Result<Expansion> {
@@ -307,7 +329,14 @@ impl<'a> Caller<'a> {
         self.fuel.burn(1)?;
         let acting = function.and(self.actor).map(|actor| db.acting(actor));
         let db = acting.as_ref().unwrap_or(db);
-        let call = Call { db, args, fuel: &self.fuel, tempids: &self.tempids, entity_of_tempid: &|_| None };
+        let call = Call {
+            db,
+            args,
+            fuel: &self.fuel,
+            tempids: &self.tempids,
+            entity_of_tempid: &|_| None,
+            supervisor: self.supervisor,
+        };
         match self.functions.ask(name, function, &call) {
             answer if self.guard.is_none_or(|guard| guard.explain) => answer,
             Err(error) if ends_the_stage(&error) => Err(error),

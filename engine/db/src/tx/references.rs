@@ -136,10 +136,9 @@ impl After<'_> {
         let Some(referrer) = referrer else { return Ok(()) };
         let (name, named) = (self.name(a), (!self.is_guarded).then_some(referrer));
         let by = named.map_or_else(|| name.clone(), |e| format!("{name} of entity {e}"));
-        let error =
-            Error::new(Code::EntityReferenced, format!("{by} still refers to entity {target}"))
-                .with("attribute", name)
-                .with("entity", target);
+        let error = Error::new(Code::EntityReferenced, format!("{by} still refers to entity {target}"))
+            .with("attribute", name)
+            .with("entity", target);
         let error = named.into_iter().fold(error, |error, e| error.with("referrer", e));
         Err(self.places.of_entity(self.db, error, target))
     }

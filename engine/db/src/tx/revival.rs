@@ -21,6 +21,7 @@ use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
 use crate::schema::bootstrap::attr;
 use crate::tx::ahead::check_each;
 use crate::tx::directives::Directives;
+use crate::tx::functions::Caller;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::attribute_name;
 use crate::tx::revert::{log_scans, may_have_dropped_facts};
@@ -40,6 +41,7 @@ pub(super) fn check(
     directives: &Directives,
     datoms: &[Datom],
     places: &FactPlaces,
+    caller: &Caller<'_>,
 ) -> Result<()> {
     // A replica has only some of the entities that exist.
     if named.is_empty() || readable.is_replica() {
@@ -74,7 +76,7 @@ pub(super) fn check(
             return Ok(());
         }
         // Under a read policy, deleted, hidden and unused ids must look alike.
-        if db.is_restricted() || was_deleted(db, e, drops_history()?)? {
+        if db.is_restricted() || was_deleted(db, e, drops_history()?, caller)? {
             return Err(places.of_entity(db, not_found(db, e), e));
         }
         Ok(())
@@ -141,11 +143,11 @@ fn has_rows(db: &Db, range: &Range) -> Result<bool> {
 }
 
 /// Whether `e`, which has no facts, was deleted.
-fn was_deleted(db: &Db, e: EntityId, drops_history: bool) -> Result<bool> {
+fn was_deleted(db: &Db, e: EntityId, drops_history: bool, caller: &Caller<'_>) -> Result<bool> {
     let retracted = match last_indexed_retraction(db, e)? {
         Some(t) => t,
         // The log has accounted for the excisions up to the root, so only later ones count.
-        None if drops_history && has_logged_retraction(db, e)? => T(db.base_t().0 + 1),
+        None if drops_history && has_logged_retraction(db, e, caller)? => T(db.base_t().0 + 1),
         None => return Ok(false),
     };
     let excisions = db.referrers_through(e, |a| matches!(a, attr::EXCISE | attr::EXCISE_PARTS))?;
@@ -156,8 +158,8 @@ fn was_deleted(db: &Db, e: EntityId, drops_history: bool) -> Result<bool> {
     Ok(db.options().keep_history && has_rows(&db.history(), &Range::entity(e))?)
 }
 
-fn has_logged_retraction(db: &Db, e: EntityId) -> Result<bool> {
-    log_scans::read_retractions(db)?;
+fn has_logged_retraction(db: &Db, e: EntityId, caller: &Caller<'_>) -> Result<bool> {
+    log_scans::read_retractions(db, caller)?;
     Ok(db.has_logged_retraction(e))
 }
 

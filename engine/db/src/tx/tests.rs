@@ -69,20 +69,18 @@ impl World {
 
     /// Decides a transaction; `#e "name"` is the entity that a tempid became, `#tx n` that of transaction n.
     pub(super) fn decide(&self, text: &str) -> Result<Arc<TxBody>, Error> {
+        self.decide_in(text, Context::default())
+    }
+
+    /// Decides with the caller, the supervisor and the scans of `context`.
+    pub(super) fn decide_in(&self, text: &str, context: Context<'_>) -> Result<Arc<TxBody>, Error> {
         let mut tx_data = read_one(text).expect("the transaction is EDN");
         self.fill(&mut tx_data);
-        self.decide_form(&tx_data)
+        transact(&self.db, &tx_data, &Context { now: self.now, limits: self.limits, ..context })
     }
 
     pub(super) fn decide_form(&self, tx_data: &Edn) -> Result<Arc<TxBody>, Error> {
-        let context = Context {
-            now: self.now,
-            limits: self.limits,
-            functions: &NoFunctions,
-            client_id: None,
-            request_hash: 0,
-        };
-        transact(&self.db, tx_data, &context)
+        transact(&self.db, tx_data, &Context { now: self.now, limits: self.limits, ..Context::default() })
     }
 
     /// Replaces the test's own tags by ids.

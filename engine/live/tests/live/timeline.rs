@@ -32,7 +32,7 @@ impl Timeline {
     pub fn try_commit(&mut self, text: &str) -> Result<(), Error> {
         let (t, functions) = (self.db.basis().0 + 1, &Datalog::default());
         let (now, client_id) = (t as i64, Some(t.into()));
-        let context = Context { now, limits: Limits::default(), functions, client_id, request_hash: 0 };
+        let context = Context { now, functions, client_id, ..Context::default() };
         let form = read_one(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         self.db = self.db.apply(&transact(&self.db, &form, &context)?)?;
         Ok(())

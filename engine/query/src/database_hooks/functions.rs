@@ -4,7 +4,6 @@
 //! module, looks up function bodies and expands forms. Compiled bodies are cached by their text. All work is bounded by
 //! the fuel of the call.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::{Call, Db, Expansion, Fuel, Function, Functions};
@@ -12,7 +11,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Symbol, read_one};
 
 use crate::database_hooks::computations::updates;
 use crate::database_hooks::stored_query::StoredQuery;
-use crate::database_hooks::stored_query::supervision::{Supervision, Supervisor};
+use crate::database_hooks::supervision::Supervision;
 use crate::functions::{Nested, Operand};
 use crate::governor::weighted_cache::WeightedCache;
 use crate::prepared::size::compiled_bytes;
@@ -56,7 +55,7 @@ impl Functions for Datalog {
     }
 
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {
-        Supervision::current().check()?;
+        Supervision::new(call.supervisor).check()?;
         let compiled = self.compiled(function)?;
         let body = &compiled.body;
         let FunctionKind::Transaction(transaction) = &body.kind else {
@@ -73,7 +72,7 @@ impl Functions for Datalog {
     }
 
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn, Error> {
-        Supervision::current().check()?;
+        Supervision::new(call.supervisor).check()?;
         let Some(function) = function else { return ask_built_in(name, call) };
         let compiled = self.compiled(function)?;
         let body = &compiled.body;
@@ -88,21 +87,11 @@ impl Functions for Datalog {
     }
 
     fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
-        super::truncated_pulls::unobserved(|| run(self));
+        run(self);
     }
 }
 
 impl Datalog {
-    /// Runs `work`, such as the evaluation of a transaction. The stored functions and policies that it calls on this
-    /// thread fail with `CANCELLED` soon after `cancel` is set. They call `pace` between batches, which may set it.
-    pub fn interruptible<T>(
-        cancel: Arc<AtomicBool>,
-        pace: impl Fn() + Sync + 'static,
-        work: impl FnOnce() -> T,
-    ) -> T {
-        Supervisor { cancel, pace: Box::new(pace) }.over(work)
-    }
-
     fn compiled(&self, function: &Function) -> Result<Arc<CompiledFunction>, Error> {
         let mut bodies = self.bodies.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = bodies.get_and_weigh(&function.body) {
@@ -135,9 +124,9 @@ fn expand(
     }
     let Some(ask) = &body.ask else {
         stand(transaction, &transaction.forms, &mut bindings, call, &mut forms)?;
-        return Ok(Expansion { tx_data: Edn::vector(forms), updates: Vec::new() });
+        return Ok(Expansion { tx_data: Edn::vector(forms), updates: Vec::new(), warnings: Vec::new() });
     };
-    let rows = compiled.query.rows(ask, call)?;
+    let (rows, warnings) = compiled.query.rows(ask, call)?;
     // The columns after those of the template only tell the computations of its updates apart.
     let width = transaction.row.len();
     let instances = Vec::from_iter(rows.chunk_by(|x, y| x.len() > width && x[..width] == y[..width]));
@@ -154,7 +143,7 @@ fn expand(
         (Some(DefaultAnswer::Refuse(refusal)), true) => return Err(refused(&function.name, refusal)),
         _ => {}
     }
-    Ok(Expansion { tx_data: Edn::vector(forms), updates: updates(transaction, &rows, &instances) })
+    Ok(Expansion { tx_data: Edn::vector(forms), updates: updates(transaction, &rows, &instances), warnings })
 }
 
 /// Instantiates the template once, with fresh tempids.

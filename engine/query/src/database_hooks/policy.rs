@@ -13,7 +13,7 @@ mod write;
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 
 use annals_db::database::Stamp;
-use annals_db::{Actor, Batch, Datom, Db, Incarnation, Schema, View};
+use annals_db::{Actor, Batch, Datom, Db, Incarnation, Schema, Supervisor, View};
 use annals_edn::{Code, Edn, Error};
 
 use super::predicate::shared::SharedPredicates;
@@ -38,6 +38,21 @@ pub struct Policy<'a> {
     pub write: &'a [Edn],
     /// The transaction functions that the caller may call.
     pub functions: &'a [String],
+}
+
+/// The caller for whom a policy is evaluated.
+#[derive(Clone, Copy)]
+pub struct Requester<'a> {
+    /// Its principal and claims.
+    pub actor: &'a Actor,
+    /// Interrupts the queries of the policy, as part of a transaction.
+    pub supervisor: Option<&'a Arc<dyn Supervisor>>,
+}
+
+impl<'a> From<&'a Actor> for Requester<'a> {
+    fn from(actor: &'a Actor) -> Requester<'a> {
+        Requester { actor, supervisor: None }
+    }
 }
 
 /// Evaluates policies, and caches their compiled predicates. One instance serves all databases of a process.
@@ -74,7 +89,14 @@ impl Policies {
     ///
     /// # Errors
     /// `POLICY_DENIED`, without the cause, if a predicate is missing or invalid; store errors.
-    pub fn restrict(&self, db: &Db, present: &Db, read: &[Edn], actor: &Actor) -> Result<Db, Error> {
+    pub fn restrict<'a>(
+        &self,
+        db: &Db,
+        present: &Db,
+        read: &[Edn],
+        requester: impl Into<Requester<'a>>,
+    ) -> Result<Db, Error> {
+        let Requester { actor, supervisor } = requester.into();
         if present.is_restricted() {
             return Err(Error::new(Code::Internal, "a policy cannot be evaluated on a restricted database"));
         }
@@ -82,7 +104,10 @@ impl Policies {
         let present = if is_plain { present.acting(actor) } else { present.present().acting(actor) };
         let present = present.for_predicates();
         let predicates = |state: &Db| {
-            let bind = |predicate| self.compiled(predicate, &present)?.bind(States::of(state), Some(actor));
+            let bind = |predicate| {
+                let bound = self.compiled(predicate, &present)?.bind(States::of(state), Some(actor))?;
+                Ok(bound.supervised_by(supervisor))
+            };
             read.iter().map(bind).collect::<Result<_, Error>>().map_err(concealed)
         };
         let committed = predicates(&present)?;
@@ -122,19 +147,20 @@ impl Policies {
     ///
     /// # Errors
     /// Any error in the predicate or its evaluation. It may contain stored data, so only administrators may see it.
-    pub fn verdicts(
+    pub fn verdicts<'a>(
         &self,
         predicate: &Edn,
         definitions: &Db,
         db: &Db,
         around: Option<(&Db, &Db)>,
-        actor: &Actor,
+        requester: impl Into<Requester<'a>>,
         datoms: &[Datom],
     ) -> Result<Vec<bool>, Error> {
+        let Requester { actor, supervisor } = requester.into();
         let (db, around) = (db.acting(actor), around.map(|(x, y)| (x.acting(actor), y.acting(actor))));
         let states = States { db: &db, around: around.as_ref().map(|(before, after)| (before, after)) };
         let bound = self.compiled(predicate, &definitions.present())?.bind(states, Some(actor))?;
-        bound.keep(states, &Batch::of_datoms(datoms), OnFailure::Report)
+        bound.supervised_by(supervisor).keep(states, &Batch::of_datoms(datoms), OnFailure::Report)
     }
 
     /// `predicate`, compiled for the definitions in `present`, which has no view.

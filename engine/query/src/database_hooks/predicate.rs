@@ -17,7 +17,7 @@ pub(super) mod shared;
 use std::sync::Arc;
 
 use annals_db::schema::Fingerprint;
-use annals_db::{Actor, AttrId, Batch, Columns, Db, Function, Value};
+use annals_db::{Actor, AttrId, Batch, Columns, Db, Function, Supervisor, Value};
 use annals_edn::{Edn, Error, Kind};
 use smallvec::SmallVec;
 
@@ -87,6 +87,7 @@ pub(super) struct BoundPredicate {
     predicate: Arc<DatomPredicate>,
     evaluator: Evaluator,
     former: Vec<BoundPredicate>,
+    supervisor: Option<Arc<dyn Supervisor>>,
 }
 
 enum Evaluator {
@@ -269,7 +270,7 @@ impl DatomPredicate {
         let evaluator = self.evaluator(states, actor).map_err(|error| self.blamed(error))?;
         let former = self.former.iter().map(|former| former.clone().bind(states, actor));
         let former = former.collect::<Result<_, Error>>()?;
-        Ok(BoundPredicate { predicate: self, evaluator, former })
+        Ok(BoundPredicate { predicate: self, evaluator, former, supervisor: None })
     }
 
     /// `inputs`, with the identifiers among them replaced by entity ids.
@@ -349,6 +350,12 @@ fn resolved(db: &Db, value: Datum) -> Result<Datum, Error> {
 }
 
 impl BoundPredicate {
+    /// Lets `supervisor` interrupt its queries.
+    pub(super) fn supervised_by(self, supervisor: Option<&Arc<dyn Supervisor>>) -> BoundPredicate {
+        let former = self.former.into_iter().map(|former| former.supervised_by(supervisor)).collect();
+        BoundPredicate { former, supervisor: supervisor.cloned(), ..self }
+    }
+
     /// The parts of a datom that the result depends on.
     pub(super) fn columns(&self) -> Columns {
         self.predicate.call.columns
@@ -387,7 +394,15 @@ impl BoundPredicate {
                 test.select(Lookups { db: states.db, rows: Some(rows) }, &numbers)
             }
             Evaluator::Query(inputs, known) => {
-                let run = by_query::Run { predicate: &self.predicate, states, inputs, rows, on_failure };
+                let supervisor = self.supervisor.as_deref();
+                let run = by_query::Run {
+                    predicate: &self.predicate,
+                    states,
+                    inputs,
+                    rows,
+                    on_failure,
+                    supervisor,
+                };
                 run.keep(known).map_err(|error| self.predicate.blamed(error))
             }
         }

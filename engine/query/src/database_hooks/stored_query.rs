@@ -1,14 +1,12 @@
 //! Runs the queries of stored functions. They are prepared for the current schema and limited by fuel.
 
-pub(super) mod supervision;
-
 use std::sync::Arc;
 
 use annals_db::{Call, Schema, ValueType};
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 use rustc_hash::FxHashSet;
 
-use crate::database_hooks::truncated_pulls::PullObserver;
+use crate::database_hooks::supervision::Supervision;
 use crate::functions::Function;
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
@@ -20,7 +18,6 @@ use crate::syntax::stored::ask::BodyQuery;
 use crate::syntax::stored::renames::{follow_renames, following_renames};
 use crate::values::argument::Argument;
 use crate::values::variable::VarId;
-use supervision::Supervision;
 
 /// The memory limit for one query of a stored function.
 const MAX_BYTES: usize = 64 << 20;
@@ -48,20 +45,26 @@ impl StoredQuery {
 
     /// The result of `ask`, in the shape of its `:find`.
     pub(super) fn answer(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<Edn, Error> {
-        self.run(ask, call, false, |shaper, rows| shaper.shape(rows))
+        self.run(ask, call, &Supervision::new(call.supervisor), |shaper, rows| shaper.shape(rows))
     }
 
-    /// The rows of `ask` in canonical order. An existence test yields one empty row or none. They become transaction
-    /// data, so truncated pulls are reported.
-    pub(super) fn rows(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<Vec<Vec<Edn>>, Error> {
-        self.run(ask, call, true, |_, rows| rows)
+    /// The rows of `ask` in canonical order, and the warnings about its pulls. An existence test yields one empty row or
+    /// none.
+    pub(super) fn rows(
+        &self,
+        ask: &BodyQuery,
+        call: &Call<'_>,
+    ) -> Result<(Vec<Vec<Edn>>, Vec<Error>), Error> {
+        let supervision = Supervision::new(call.supervisor).collecting_warnings();
+        let rows = self.run(ask, call, &supervision, |_, rows| rows)?;
+        Ok((rows, supervision.into_warnings()))
     }
 
     fn run<X>(
         &self,
         ask: &BodyQuery,
         call: &Call<'_>,
-        reports_pulls: bool,
+        supervision: &Supervision<'_>,
         end: impl FnOnce(&Shaper<'_>, Vec<Vec<Edn>>) -> X,
     ) -> Result<X, Error> {
         let mut args = vec![Argument::Db(call.db.clone())];
@@ -80,10 +83,7 @@ impl StoredQuery {
         }
         let left = call.fuel.left();
         let limits = QueryLimits { rows: left, datoms: left, bytes: MAX_BYTES, ..QueryLimits::default() };
-        let supervision = Supervision::current();
         let ctx = supervision.ctx(limits);
-        let observer = PullObserver(ctx.governor());
-        let ctx = if reports_pulls { observer.govern(ctx) } else { ctx };
         let mut shaper =
             Shaper::new(prepared.checked(), &args)?.cancelled_by(ctx.cancel).governed_by(ctx.governor());
         let mut rows = prepared.run(&args, ctx)?;

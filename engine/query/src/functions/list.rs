@@ -131,13 +131,7 @@ mod tests {
         let (transactions, _) = rest.split_once("\nEND\n").expect("the here-document ends");
         let mut db = Db::empty(Incarnation(7), Options::default());
         for tx_data in read_all(transactions).expect("the transactions are EDN") {
-            let context = Context {
-                now: 1_700_000_000_000 + db.basis().0 as i64,
-                limits: Limits::default(),
-                functions: &NoFunctions,
-                client_id: None,
-                request_hash: 0,
-            };
+            let context = Context { now: 1_700_000_000_000 + db.basis().0 as i64, ..Context::default() };
             let body = transact(&db, &tx_data, &context).expect("the transaction is accepted");
             db = db.apply(&body).expect("the transaction follows the database");
         }

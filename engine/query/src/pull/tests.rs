@@ -13,13 +13,7 @@ const SCHEMA: &str = "[
  {:db/ident :part :db/valueType :db.type/ref :db/cardinality :db.cardinality/one :db/isComponent true}]";
 
 fn commit(db: &Db, text: &str) -> Db {
-    let context = Context {
-        now: 1,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { now: 1, ..Context::default() };
     let body = transact(db, &read_one(text).unwrap(), &context).unwrap();
     db.apply(&body).unwrap()
 }

@@ -142,7 +142,14 @@ fn work_without_end_ends() {
     for body in bodies {
         let function = Function { name: Keyword::new("f/bomb"), body: body.as_str().into() };
         let (fuel, tempids) = (Fuel::new(300_000), std::cell::Cell::new(0));
-        let call = Call { db: &db, args: &[], fuel: &fuel, tempids: &tempids, entity_of_tempid: &|_| None };
+        let call = Call {
+            db: &db,
+            args: &[],
+            fuel: &fuel,
+            tempids: &tempids,
+            entity_of_tempid: &|_| None,
+            supervisor: None,
+        };
         let answer = functions.call(&function, &call);
         assert!(answer.is_err(), "{body}: {answer:?}");
     }

@@ -40,7 +40,7 @@ pub(crate) fn try_commit(db: &Db, text: &str) -> Result<Db, Error> {
     let (t, functions) = (db.basis().0 + 1, &Datalog::default());
     let (now, client_id) = (1_700_000_000_000 + t as i64, Some(t.into()));
     let context =
-        Context { now, limits: Limits::default(), functions, client_id, request_hash: text.len() as u64 };
+        Context { now, functions, client_id, request_hash: text.len() as u64, ..Context::default() };
     db.apply(&transact(db, &read_one(text)?, &context)?)
 }
 

@@ -447,7 +447,7 @@ fn manual() -> Db {
 fn write(db: &Db, (read, write): (&str, &str), claims: &str, text: &str) -> Result<Db, Error> {
     let (read, write): (Vec<Edn>, Vec<Edn>) = (read_all(read)?, read_all(write)?);
     let functions = &Datalog::default();
-    let context = Context { now: 0, limits: Limits::default(), functions, client_id: None, request_hash: 0 };
+    let context = Context { functions, ..Context::default() };
     let policy = Policy { read: Some(&read), write: &write, functions: &[] };
     let body = Policies::default().transact(
         db,

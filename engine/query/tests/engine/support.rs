@@ -21,7 +21,7 @@ pub(crate) const SCHEMA: &str = "[
 /// The context of the transaction that follows `db`.
 pub(crate) fn context<'a>(db: &Db, functions: &'a dyn Functions) -> Context<'a> {
     let now = 1_700_000_000_000 + db.basis().0 as i64;
-    Context { now, limits: Limits::default(), functions, client_id: None, request_hash: 0 }
+    Context { now, functions, ..Context::default() }
 }
 
 /// Applies one transaction, unless it is rejected.

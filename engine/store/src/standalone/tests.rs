@@ -30,8 +30,7 @@ fn open(dir: &Path) -> Standalone {
 
 /// Evaluates `text` on the tip.
 fn evaluate(log: &Log, text: &str, client_id: Option<u128>, request_hash: u64) -> Result<Arc<TxBody>> {
-    let context =
-        Context { now: 5, limits: Limits::default(), functions: &NoFunctions, client_id, request_hash };
+    let context = Context { now: 5, client_id, request_hash, ..Context::default() };
     annals_db::transact(&log.tip().unwrap().db.fork(), &read_one(text).unwrap(), &context)
 }
 

@@ -190,7 +190,7 @@ impl Check {
         if matches!(self.role, None | Some(Role::Reader)) {
             return Err(Error::new(Code::RoleMissing, "the principal is not a writer of this database"));
         }
-        self.writer.transact(&self.db.fork(), tx_data, clock(), true).map(drop)
+        self.writer.transact(&self.db.fork(), tx_data, &self.writer.context(clock()), true).map(drop)
     }
 }
 

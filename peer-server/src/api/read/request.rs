@@ -4,13 +4,14 @@ mod freshness;
 mod transaction;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
 use annals_peer::Database;
 use annals_peer::databases::incarnation_of;
-use annals_peer::db::internal::with_cancellable_scans;
+use annals_peer::db::Supervisor;
 use annals_peer::db::{Actor, Db, EntityId, Incarnation, Partition, Point, T};
 pub use annals_results::queries::one_of;
 use annals_transport::{Caller, child_span};
@@ -321,7 +322,7 @@ impl<'a> Resolver<'a> {
         let field = format!("{}.{name}", self.within);
         let actor = Actor { dialect: self.caller.dialect(), ..actor_of(self.caller.principal()) };
         let speculator = Speculator::new(self.api, actor, restriction);
-        let run = move || speculator.run(&db, &transactions, now, &field);
+        let run = move |supervisor: &_| speculator.run(&db, &transactions, now, &field, supervisor);
         let (speculation, warnings) = self.speculate(run).await?;
         self.warnings = warnings;
         Ok(speculation)
@@ -330,14 +331,11 @@ impl<'a> Resolver<'a> {
     /// Runs the evaluation of speculative transactions as a job.
     async fn speculate<R: Send + 'static>(
         &mut self,
-        run: impl FnOnce() -> Result<R> + Send + 'static,
+        run: impl FnOnce(&Arc<dyn Supervisor>) -> Result<R> + Send + 'static,
     ) -> Result<R> {
         let job = self.job("speculate", String::new());
-        let own = job.clone();
-        self.api
-            .workers
-            .call(job, self.deadline, move || with_cancellable_scans(move || own.is_set(), run))
-            .await
+        let supervisor: Arc<dyn Supervisor> = Arc::new(job.clone());
+        self.api.workers.call(job, self.deadline, move || run(&supervisor)).await
     }
 
     pub(super) fn take_warnings(&mut self) -> Vec<Vec<v1::WarningDetail>> {

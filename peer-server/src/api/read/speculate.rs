@@ -5,17 +5,17 @@
 //! database value in a request can have them. Their number is limited, and each is subject to the transaction limits
 //! and fuel, and to the write policy of the caller.
 
-use annals_wire::db::incarnation_to_wire;
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_edn::{Code, Edn, Error};
-use annals_peer::db::{Actor, Context, Db, EntityId, Limits, TxBody};
+use annals_peer::db::{Actor, Context, Db, EntityId, Limits, Supervisor, TxBody};
 use annals_peer::query::Datalog;
-use annals_transactions::internal::{preview_with_warnings, with_function_warnings};
+use annals_transactions::internal::function_warnings;
 use annals_transactions::serializable::{Snapshot, Writes};
 use annals_transport::process::memory::RequestMemory;
-use annals_wire::db::{datoms_of, tx_data};
+use annals_wire::db::{datoms_of, incarnation_to_wire, tx_data};
 use annals_wire::error_location::in_field;
 use annals_wire::footprint::edn_bytes;
 use annals_wire::internal::warning_to_wire;
@@ -70,6 +70,7 @@ impl Speculator {
         transactions: &[v1::TransactionData],
         now: Option<i64>,
         field: &str,
+        supervisor: &Arc<dyn Supervisor>,
     ) -> Result<(Speculation, Vec<Vec<v1::WarningDetail>>)> {
         let count = transactions.len();
         if count > MAX_TRANSACTIONS {
@@ -82,7 +83,8 @@ impl Speculator {
         let now = now.unwrap_or_else(clock);
         let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
         let mut warnings = Vec::with_capacity(count);
-        let is_restricted = self.restriction.as_ref().is_some_and(|it| it.policy().read.is_some());
+        let truncated = RefCell::default();
+        let context = self.supervised_context(now, supervisor, &truncated);
         for (at, given) in transactions.iter().enumerate() {
             let before = &speculation.db;
             let text = text_of(given);
@@ -96,11 +98,8 @@ impl Speculator {
             let locate =
                 |error| in_field(error, format_args!("{field}[{at}]"), text).without_span().with("with", at);
             let tx_data = tx_data(before, given).map_err(locate)?;
-            let (outcome, mut found) = with_function_warnings(|| self.transact(before, &tx_data, now, false));
-            let (after, body) = outcome.map_err(locate)?;
-            if is_restricted {
-                found.clear();
-            }
+            let (after, body) = self.transact(before, &tx_data, &context, false).map_err(locate)?;
+            let found = function_warnings(&truncated.take());
             warnings.push(found.into_iter().map(|it| warning_to_wire(&locate(it))).collect());
             speculation.db = after;
             speculation.bodies.push(body);
@@ -114,14 +113,13 @@ impl Speculator {
         &self,
         before: &Db,
         tx_data: &Edn,
-        now: i64,
+        context: &Context<'_>,
         explain: bool,
     ) -> Result<(Db, Arc<TxBody>)> {
-        let context = self.context(now);
         let present = self.restriction.as_ref().map_or(before, |restriction| &restriction.present);
         let policy = self.restriction.as_ref().map(Restriction::policy);
         let body =
-            self.plans.policies.transact(before, present, tx_data, &context, &self.actor, policy, explain)?;
+            self.plans.policies.transact(before, present, tx_data, context, &self.actor, policy, explain)?;
         Ok((before.apply(&body)?, body))
     }
 
@@ -131,20 +129,37 @@ impl Speculator {
         db: &Db,
         writes: &[v1::TransactionData],
         snapshot: &Snapshot,
+        supervisor: &Arc<dyn Supervisor>,
     ) -> Result<(Speculation, Vec<v1::WarningDetail>)> {
         let parsed: usize = writes.iter().filter_map(text_of).map(|text| edn_bytes(text.as_bytes())).sum();
         let datoms = parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES));
         let _reservation = EVALUATIONS.reserve_blocking(parsed + datoms, 0)?;
-        let (context, policy) =
-            (self.context(snapshot.started_ms()), self.restriction.as_ref().map(Restriction::policy));
+        let truncated = RefCell::default();
+        let context = self.supervised_context(snapshot.started_ms(), supervisor, &truncated);
+        let policy = self.restriction.as_ref().map(Restriction::policy);
         let evaluator = Writes::new(&self.plans.policies, &context, &self.actor, policy);
-        let (db, body, warnings) =
-            preview_with_warnings(&evaluator, db, writes, (snapshot.seed(), "database.transaction"))?;
+        let (db, body) = evaluator.apply(db, writes, snapshot.seed(), "database.transaction")?.preview()?;
+        let warnings = function_warnings(&truncated.take()).iter().map(warning_to_wire).collect();
         Ok((self.restricted(Speculation { db, bodies: vec![body] })?, warnings))
     }
 
-    fn context(&self, now: i64) -> Context<'_> {
-        Context { now, limits: self.limits, functions: &*self.functions, client_id: None, request_hash: 0 }
+    pub(crate) fn context(&self, now: i64) -> Context<'_> {
+        Context { now, limits: self.limits, functions: &*self.functions, ..Context::default() }
+    }
+
+    fn supervised_context<'a>(
+        &'a self,
+        now: i64,
+        supervisor: &'a Arc<dyn Supervisor>,
+        warnings: &'a RefCell<Vec<Error>>,
+    ) -> Context<'a> {
+        // A warning may reveal hidden values.
+        let is_restricted = self.restriction.as_ref().is_some_and(|it| it.policy().read.is_some());
+        Context {
+            supervisor: Some(supervisor),
+            warnings: (!is_restricted).then_some(warnings),
+            ..self.context(now)
+        }
     }
 
     pub(super) fn restricted(&self, speculation: Speculation) -> Result<Speculation> {

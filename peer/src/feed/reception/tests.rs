@@ -70,7 +70,7 @@ impl Origin {
     fn commit(&mut self) -> v1::Frame {
         let functions = annals_query::Datalog::default();
         let limits = Limits::default();
-        let context = Context { now: 1, limits, functions: &functions, client_id: None, request_hash: 0 };
+        let context = Context { now: 1, limits, functions: &functions, ..Context::default() };
         let body = transact(&self.db, &annals_edn::read_one("[]").unwrap(), &context).unwrap();
         let (tx_body, before) = (body.encode(), self.position().lineage);
         self.db = self.db.apply(&body).unwrap();

@@ -63,13 +63,7 @@ fn db() -> Db {
     let tuple = attribute("tuple", ":db/tupleTypes [:db.type/keyword :db.type/double :db.type/long]");
     let schema = edn(&format!("[{scalars} {tuple} {}]", attribute("ref", "")));
     let db = Db::empty(Incarnation(1), Options::default());
-    let context = Context {
-        now: 0,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { ..Context::default() };
     db.apply(&transact(&db, &schema, &context).expect("a valid schema")).expect("it applies")
 }
 

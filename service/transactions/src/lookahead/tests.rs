@@ -10,7 +10,7 @@ use annals_query::policy::Policies;
 use bytes::Bytes;
 
 use super::*;
-use crate::evaluate::{Evaluator, rehearse};
+use crate::evaluate::Evaluator;
 
 const ITEMS: usize = 4_000;
 const SCHEMA: &str = "[
@@ -34,7 +34,9 @@ impl SegmentSink for Sink {
 /// Evaluates `texts`, of which `clients` are queued at a time. Returns the outcomes, and the number of rehearsals.
 fn write(db: &mut Db, texts: &[String], clients: usize) -> (Vec<Outcome>, usize) {
     let (functions, policies) = (Datalog::default(), Policies::default());
-    let evaluator = Evaluator { limits: Limits::default(), functions: &functions, policies: &policies };
+    let warnings = &crate::HeldWarnings::default();
+    let evaluator =
+        Evaluator { limits: Limits::default(), functions: &functions, policies: &policies, warnings };
     let ids = u128::from(db.basis().0 + 1)..;
     let mut arrivals = ids.zip(texts).map(|(id, text)| Request::new(id, text.clone().into()));
     let (mut queue, mut outcomes, rehearsals) = (VecDeque::new(), Vec::new(), Cell::new(0));
@@ -51,14 +53,15 @@ fn write(db: &mut Db, texts: &[String], clients: usize) -> (Vec<Outcome>, usize)
             });
             fetch_ahead(
                 queued,
+                1,
                 |_, id| CommittedRequest::find(db, id),
-                |request, author| {
+                |evaluation| {
                     rehearsals.set(rehearsals.get() + 1);
-                    rehearse(&evaluator, (db, request, author), 1);
+                    evaluator.rehearse(db, evaluation);
                 },
             );
         } else if let Some(result) =
-            lookahead.attempt(request, false, || evaluator.evaluate(db, request, None, 1))
+            lookahead.attempt(request, false, || evaluator.evaluate(db, &Evaluation::new(request, 1)))
         {
             outcomes.push(result.as_ref().map(|it| it.encoded.clone()).map_err(|error| format!("{error:?}")));
             *db = result.map_or_else(|_| db.clone(), |it| it.after);

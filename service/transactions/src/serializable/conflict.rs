@@ -1,7 +1,7 @@
 //! The reasons why a serializable transaction must run again.
 
 use annals_db::{Datom, Db};
-use annals_edn::{Error, Code};
+use annals_edn::{Code, Error};
 
 /// The `cause` of a `TX_CONFLICT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use annals_db::identify::{entid, ident_text};
 use annals_db::tx::{Call, Function};
 use annals_db::{AttrId, Db, EntityId, Expansion, Functions, TxBody};
-use annals_edn::{Edn, Error, Keyword, Node, Code, Symbol};
-use annals_query::internal::{ATTRIBUTE_ID, with_truncated_pulls};
+use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
+use annals_query::internal::ATTRIBUTE_ID;
 use annals_query::pull::pattern::DEFAULT_LIMIT;
 use bytes::{Buf, BufMut};
 
@@ -166,10 +166,12 @@ impl Functions for PatchRecorder<'_> {
     }
 
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {
-        let (result, warnings) = with_truncated_pulls(|| self.functions.call(function, call));
-        let truncated = warnings.iter().filter_map(|warning| warning.detail(ATTRIBUTE_ID)?.parse().ok());
+        let expansion = self.functions.call(function, call)?;
+        let truncated =
+            expansion.warnings.iter().filter_map(|warning| warning.detail(ATTRIBUTE_ID)?.parse().ok());
         truncated.for_each(|id| self.lock().truncated.add(AttrId(id)));
-        result.inspect(|expansion| self.record(call.db, &expansion.tx_data))
+        self.record(call.db, &expansion.tx_data);
+        Ok(expansion)
     }
 
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn, Error> {

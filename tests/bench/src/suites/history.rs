@@ -132,7 +132,7 @@ impl Loaded {
             store.transact(&read_one(&text)?)?;
         }
         let (now, limits, functions) = (store.db.last_instant(), Limits::default(), &Datalog::default());
-        let context = Context { now, limits, functions, client_id: None, request_hash: 0 };
+        let context = Context { now, limits, functions, ..Context::default() };
         let db = store.db.apply(&transact(&store.db, &read_one(PREDICATE)?, &context)?)?;
         db.maintain();
         Ok(Loaded { data, stored, db })

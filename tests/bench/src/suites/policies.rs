@@ -215,7 +215,7 @@ fn load(tenants: usize) -> Result<Store> {
     };
     store.load(&String::from_iter((0..TODOS).map(todo)))?;
     let (now, limits, functions) = (store.db.last_instant(), Limits::default(), &Datalog::default());
-    let context = Context { now, limits, functions, client_id: None, request_hash: 0 };
+    let context = Context { now, limits, functions, ..Context::default() };
     store.db = store.db.apply(&transact(&store.db, &read_one(FUNCTIONS)?, &context)?)?;
     Ok(store)
 }

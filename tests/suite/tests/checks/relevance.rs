@@ -12,13 +12,7 @@ use annals_suite::harness::skip_test;
 use serde_json::Value;
 
 fn commit(db: &Db, text: &str) -> Db {
-    let context = Context {
-        now: 0,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { ..Context::default() };
     db.apply(&transact(db, &read_one(text).expect("it is EDN"), &context).expect("it is valid"))
         .expect("it follows")
 }

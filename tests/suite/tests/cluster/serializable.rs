@@ -139,10 +139,7 @@ async fn a_large_read_set_a_new_incarnation_and_a_caught_error_prevent_the_commi
         format!("[:find [?r ...] :where [(ground [{}]) [?id ...]] [?r :row/id ?id]]", absent.join(" "));
     let steps = [Reads(&query, "[]"), Reads(FIRST, "10"), Commits(INSERT), Writes(SET_FIRST)];
     let error = attempt(client, client, ROWS, &steps).await.expect_err("a conflict");
-    assert_eq!(
-        (error.code(), error.detail("attribute")),
-        (Code::TransactionConflict, Some(":row/id"))
-    );
+    assert_eq!((error.code(), error.detail("attribute")), (Code::TransactionConflict, Some(":row/id")));
 
     let recreated = client.run_transaction_within(ROWS, Duration::ZERO, |tx| async move {
         tx.query(FIRST, &[]).await?;

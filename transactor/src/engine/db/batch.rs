@@ -176,7 +176,10 @@ mod tests {
         for number in 1..=30 {
             let text: String = (0..8_000).map(|_| rng.alphabetic()).collect();
             let request = Request::new(number.into(), format!("[{{:db/doc \"{text}\"}}]").into());
-            let after = DbEngine::default().evaluate(&db, &request, 1).unwrap().after;
+            let after = DbEngine::default()
+                .evaluate(&db, &annals_transactions::Evaluation::new(&request, 1))
+                .unwrap()
+                .after;
             let (lineage, progress) = (Lineage::default(), progress.clone());
             let job = IndexJob { incarnation, build: number, base: None, number, lineage, progress };
             let root = build((after, job));

@@ -67,6 +67,10 @@ impl SegmentStore for DbEngine {
         &'a self,
         hashes: &'a [RootHash],
     ) -> Box<dyn Iterator<Item = Result<Option<Bytes>, Error>> + 'a> {
+        if self.concurrency() == 1 && hashes.len() > 1 {
+            // Nothing is gained by reading ahead of a caller that may stop early.
+            return Box::new(hashes.iter().map(|hash| self.get(hash)));
+        }
         let read = match self.store() {
             Ok(store) => internal::serve_all(store, &Vec::from_iter(hashes.iter().copied().map(Hash))),
             Err(error) => vec![Err(error); hashes.len()],

@@ -64,7 +64,7 @@ async fn group_with(store: Option<Store>, dir: Option<&Path>) -> GroupMember<DbE
 
 async fn transact(group: &GroupMember<DbEngine>, id: u128, text: &str) -> Answer {
     let request = Request::new(id, Bytes::copy_from_slice(text.as_bytes()));
-    group.transact(DB, request, Instant::now() + DEADLINE).await
+    group.transact(None, DB, request, Instant::now() + DEADLINE).await
 }
 
 async fn stop(group: GroupMember<DbEngine>) {
@@ -81,7 +81,12 @@ async fn people_come_back_after_a_restart() {
     let report = running
         .parts()
         .engine
-        .report(&running.database("people", None).unwrap().tip().value, &ada, true)
+        .report(
+            &running.database("people", None).unwrap().tip().value,
+            &ada,
+            &Author::of_key("key:test", None),
+            true,
+        )
         .unwrap();
     let entity = report.tempids[0].entity;
     let refused = transact(&running, 3, r#"[{:p/name "Ada"}]"#).await.unwrap_err();
@@ -169,7 +174,7 @@ async fn a_deleted_database_is_garbage_of_a_shared_store_for_processes_that_neve
     let mut living = HashSet::new();
     unregister_dropped(&running, &mut living).await;
     assert_eq!(store.databases().unwrap().len(), 1);
-    running.drop_database("people").await.unwrap();
+    running.command(&running.deletion_of(DB)).await.unwrap();
     unregister_dropped(&running, &mut living).await;
     assert_eq!(store.databases().unwrap(), []);
     stop(running).await;
@@ -181,7 +186,9 @@ fn what_no_follower_could_take_is_refused() {
     let limits = Limits { bytes: 100 * MIB, ..Limits::default() };
     let engine = DbEngine { limits, ..DbEngine::default() };
     let evaluate = |value: &Db, id: u128, text: String| {
-        engine.evaluate(value, &Request::new(id, Bytes::from(text)), 0).map(|decision| decision.after)
+        engine
+            .evaluate(value, &annals_transactions::Evaluation::new(&Request::new(id, Bytes::from(text)), 0))
+            .map(|decision| decision.after)
     };
     let of_a_mebibyte = |from: usize, to: usize| {
         let person = |n: usize| format!("{{:db/id {n} :p/name \"{n:02}{}\"}}", "x".repeat(MIB - 2));
@@ -210,7 +217,7 @@ fn only_what_lacks_its_index_waits_for_a_job() {
     ];
     for (id, (text, waits)) in (1..).zip(steps) {
         let request = Request::new(id, Bytes::copy_from_slice(text.as_bytes()));
-        value = engine.evaluate(&value, &request, 1).unwrap().after;
+        value = engine.evaluate(&value, &annals_transactions::Evaluation::new(&request, 1)).unwrap().after;
         assert_eq!(engine.awaits_index(&value), waits, "{text}");
     }
 }
@@ -225,7 +232,7 @@ fn a_database_whose_first_root_is_gone_is_read_from_the_next_one() {
     let (mut txs, mut values) = (Vec::new(), Vec::new());
     for (id, text) in (1..).zip([SCHEMA, r#"[{:p/name "Ada"}]"#, r#"[{:p/name "Bob"}]"#]) {
         let request = Request::new(id, Bytes::copy_from_slice(text.as_bytes()));
-        let decision = engine.evaluate(&value, &request, 1).unwrap();
+        let decision = engine.evaluate(&value, &annals_transactions::Evaluation::new(&request, 1)).unwrap();
         lineages.push(lineages[lineages.len() - 1].next(&decision.tx.body));
         value = decision.after;
         txs.push(decision.tx);

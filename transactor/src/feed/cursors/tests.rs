@@ -105,7 +105,8 @@ impl Group {
     fn commit(&mut self, slot: &DatabaseSlot<Sums>) {
         let tip = slot.tip();
         let request = Request::new(self.log.len() as u128, Bytes::from_static(b"add 1"));
-        let tx = self.engine.evaluate(&tip.value, &request, 1).unwrap().tx;
+        let tx =
+            self.engine.evaluate(&tip.value, &annals_transactions::Evaluation::new(&request, 1)).unwrap().tx;
         let (incarnation, first_t, prev_lineage) = (slot.incarnation, tip.t + 1, tip.lineage);
         let sections = vec![Section { incarnation, first_t, prev_lineage, txs: vec![tx] }];
         self.enter(&Command::Batch { epoch: self.epoch, sections });

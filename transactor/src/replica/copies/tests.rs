@@ -79,7 +79,14 @@ impl Member {
     /// Commits a transaction of which three fit into an entry of copies.
     fn add_one(&mut self) {
         let (tip, text) = (self.slot().tip(), format!("add {}1", "0".repeat(COPY_BYTES / 4)));
-        let tx = self.engine.evaluate(&tip.value, &Request::new(tip.t.into(), text.into()), 1).unwrap().tx;
+        let tx = self
+            .engine
+            .evaluate(
+                &tip.value,
+                &annals_transactions::Evaluation::new(&Request::new(tip.t.into(), text.into()), 1),
+            )
+            .unwrap()
+            .tx;
         let section =
             Section { incarnation: DB, first_t: tip.t + 1, prev_lineage: tip.lineage, txs: vec![tx] };
         self.apply(&Command::Batch { epoch: 1, sections: vec![section] });

@@ -46,7 +46,11 @@ impl AddedConstraints {
     ) -> Result<Option<String>, Error> {
         let is_violation = matches!(
             error.code(),
-            Code::AttrPred | Code::EntityAttr | Code::EntityPred | Code::ReferenceNotFound | Code::EntityReferenced
+            Code::AttrPred
+                | Code::EntityAttr
+                | Code::EntityPred
+                | Code::ReferenceNotFound
+                | Code::EntityReferenced
         );
         if !is_violation || !self.has_any_since(t) {
             return Ok(None);

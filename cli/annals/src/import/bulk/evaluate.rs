@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_client::TxId;
 use annals_db::reads::Recorder;
-use annals_db::{Call, Context, Db, Expansion, Function, Functions, Symbol, TxBody, transact_as};
+use annals_db::{Call, Context, Db, Expansion, Function, Functions, Symbol, TxBody, transact};
 use annals_edn::{Edn, Error, read_one};
 use annals_query::Datalog;
 use annals_transactions::{Request, tx_id_of};
@@ -34,8 +34,8 @@ impl Evaluator {
     /// The outcome may depend on earlier records, or a segment cannot be read.
     pub fn evaluate(&self, db: &Db, tx_data: &Edn) -> Result<Result<TxBody, Error>, Error> {
         let Evaluation { now_ms: now, limits, ref actor, .. } = self.evaluation;
-        let context = Context { now, limits, functions: self, client_id: None, request_hash: 0 };
-        match transact_as(db, tx_data, &context, actor, None) {
+        let context = Context { now, limits, functions: self, actor: Some(actor), ..Context::default() };
+        match transact(db, tx_data, &context) {
             _ if self.has_read.load(Ordering::Relaxed) => {
                 Err(declined("a stored function reads the database"))
             }

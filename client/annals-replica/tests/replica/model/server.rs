@@ -250,6 +250,7 @@ impl State {
             functions: &self.functions,
             client_id: id.map(|id| u128::from_be_bytes(id[..].try_into().unwrap())),
             request_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(id),
+            ..Default::default()
         };
         let body = transact(db, forms, &context)?;
         let tempids = body.tempids.iter().map(|(name, e)| v1::Tempid { name: name.to_string(), entity: e.0 });

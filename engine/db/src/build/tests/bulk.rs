@@ -83,7 +83,7 @@ fn evaluate(db: &Db, text: &str, id: u128) -> Result<Arc<TxBody>> {
     transact(
         db,
         &read_one(text).unwrap(),
-        &Context { now: 9, limits, functions: &NoFunctions, client_id, request_hash: 3 },
+        &Context { now: 9, limits, client_id, request_hash: 3, ..Context::default() },
     )
 }
 

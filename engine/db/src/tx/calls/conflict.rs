@@ -1,6 +1,6 @@
 //! The errors for calls that depend on other forms. Each names both places.
 
-use annals_edn::{Error, Code};
+use annals_edn::{Code, Error};
 
 use super::Evaluated;
 use crate::database::Db;
@@ -24,8 +24,7 @@ pub(super) fn upserted_tempid(tx: &Evaluated<'_>, call: Place) -> Error {
         "form {} reads a tempid as an entity without an id or facts, but its result depends on those",
         path(tx, call, None)
     );
-    let error =
-        Error::new(Code::CallConflict, message).hint("pass a lookup ref instead of the tempid");
+    let error = Error::new(Code::CallConflict, message).hint("pass a lookup ref instead of the tempid");
     tx.places.at(tx.db, error, call)
 }
 

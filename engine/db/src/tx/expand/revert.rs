@@ -51,10 +51,12 @@ impl Expander<'_> {
             match self.expand_revert(t, schema_changes) {
                 Ok(revert) => earlier.push(revert),
                 // An incomplete scan may have caused the error.
-                Err(error) => return log_scans::check_complete().and(Err(self.placed(error, form))),
+                Err(error) => {
+                    return log_scans::check_complete(self.caller).and(Err(self.placed(error, form)));
+                }
             }
         }
-        log_scans::check_complete()?;
+        log_scans::check_complete(self.caller)?;
         check_independent(&earlier)
     }
 
@@ -71,13 +73,10 @@ impl Expander<'_> {
             self.whole.is_allocated(last) && !self.whole.is_provisional(last)
         };
         row.filter(|row| is_committed(row.next_counter)).map(|row| row.t).ok_or_else(|| {
-            Error::new(
-                Code::EntityNotFound,
-                format!("the transaction {} does not exist", show(form)),
-            )
-            .with("entity", show(form))
-            .with("unresolved", "entity")
-            .hint("pass the t or the entity id of a committed transaction; 'annals log' lists them")
+            Error::new(Code::EntityNotFound, format!("the transaction {} does not exist", show(form)))
+                .with("entity", show(form))
+                .with("unresolved", "entity")
+                .hint("pass the t or the entity id of a committed transaction; 'annals log' lists them")
         })
     }
 

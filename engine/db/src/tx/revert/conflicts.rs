@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use annals_edn::{Error, Code};
+use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;
 
 use super::past::{find_fact, with_older_facts};
@@ -76,7 +76,7 @@ pub(super) fn check(revert: &Revert, whole: &Db, caller: &Caller<'_>) -> Result<
     let references = revert.restored().flat_map(|datom| targets(&datom.v).map(move |e| (e, datom)));
     search.each(references.filter(|(e, _)| seen.insert(*e)), ConflictSearch::check_target)?;
     if search.found.len() <= MAX_NAMED {
-        search.decide(whole)?;
+        search.decide(whole, caller)?;
     }
     if search.found.is_empty() { Ok(search.exclusive) } else { Err(search.error()?) }
 }
@@ -235,10 +235,10 @@ impl<'a> ConflictSearch<'a> {
     }
 
     /// Reads the past of the entities that the present does not decide.
-    fn decide(&mut self, whole: &Db) -> Result<()> {
+    fn decide(&mut self, whole: &Db, caller: &Caller<'_>) -> Result<()> {
         let undecided = std::mem::take(&mut self.undecided);
         let entities = undecided.iter().map(|entity| entity.e);
-        let older = with_older_facts((whole, self.db), self.revert.t, entities)?;
+        let older = with_older_facts(whole, self.revert.t, entities, caller)?;
         for UndecidedEntity { e, if_older, otherwise } in undecided {
             let conflicts = if older.contains(&e) { Vec::from_iter(if_older) } else { otherwise };
             conflicts.into_iter().for_each(|conflict| self.note(conflict));

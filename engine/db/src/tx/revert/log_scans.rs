@@ -4,10 +4,8 @@
 //! such write has. A writer reads only a short part of that. If it is not enough, the evaluation fails and leaves its scans in
 //! [`LogScans`]. The writer then runs them on another thread, and evaluates the request again. Committed transactions never
 //! change, so that evaluation reads only those that have followed.
-//!
-//! The public [`crate::Context`] cannot have another field, so an evaluation finds its scans in a thread-local variable.
 
-use std::cell::RefCell;
+use std::sync::atomic::Ordering;
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;
@@ -18,15 +16,12 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::value::Value;
 use crate::transaction::TxBody;
+use crate::tx::functions::Caller;
 
 /// The datoms that one evaluation in a writer may scan, which takes a few milliseconds.
 const WRITER_DATOMS: u64 = if cfg!(test) { 8 } else { 20_000 };
 /// The number of transactions that are read at a time outside the writer.
 const LOG_BATCH: usize = 16;
-
-thread_local! {
-    static SCOPE: RefCell<Option<Scope>> = const { RefCell::new(None) };
-}
 
 /// The scans that one request needs, and how far they have got.
 #[derive(Default)]
@@ -40,14 +35,8 @@ pub struct LogScans {
     runs: u32,
     /// the error of the last run
     failure: Option<Error>,
-}
-
-/// Where the current evaluation runs. Without one, it scans to the end.
-enum Scope {
-    /// with the number of datoms that it may still scan
-    Writer(LogScans, u64),
-    /// with the test for its cancellation
-    Reader(Box<dyn Fn() -> bool>),
+    /// the number of datoms that the current evaluation may still scan
+    budget: u64,
 }
 
 /// The search for facts of `entities` that were asserted before `t`, and retracted after it.
@@ -64,21 +53,12 @@ struct LogScan {
     found: Vec<Datom>,
 }
 
-/// Ends a scope, also in a panic.
-struct ScopeGuard;
-
 impl LogScans {
-    /// Runs `evaluate` on behalf of a writer. If [`LogScans::is_needed`] afterward, the result must be discarded.
-    pub fn in_writer<R>(&mut self, evaluate: impl FnOnce() -> R) -> R {
+    /// Prepares for an evaluation. If [`LogScans::is_needed`] after that, its result must be discarded.
+    pub fn begin(&mut self) {
         // The budget grows while the log outruns the scans, so that every request ends.
-        let budget = WRITER_DATOMS << self.runs.saturating_sub(1).min(32);
-        let scans = LogScans { is_needed: false, ..std::mem::take(self) };
-        let _guard = ScopeGuard::enter(Scope::Writer(scans, budget));
-        let result = evaluate();
-        if let Some(Scope::Writer(scans, _)) = SCOPE.take() {
-            *self = scans;
-        }
-        result
+        self.budget = WRITER_DATOMS << self.runs.saturating_sub(1).min(32);
+        self.is_needed = false;
     }
 
     /// Whether the request must wait for [`LogScans::run`], and then be evaluated again.
@@ -103,13 +83,14 @@ impl LogScans {
         }
     }
 
-    /// Finishes `scan` within `budget`, or else records it and finds nothing. `db` may be speculative, so no progress on it
+    /// Finishes `scan` within the budget, or else records it and finds nothing. `db` may be speculative, so no progress on it
     /// is kept.
-    fn finish(&mut self, db: &Db, scan: LogScan, budget: &mut u64) -> Result<Vec<Datom>> {
+    fn finish(&mut self, db: &Db, scan: LogScan) -> Result<Vec<Datom>> {
         self.failure.take().map_or(Ok(()), Err)?;
         let known = self.scans.iter().find(|known| known.covers(&scan));
         let (is_new, mut rest) = (known.is_none(), known.unwrap_or(&scan).clone());
-        let is_affordable = |body: &TxBody| spend(budget, if body.t == scan.t { 0 } else { cost(body) });
+        let is_affordable =
+            |body: &TxBody| spend(&mut self.budget, if body.t == scan.t { 0 } else { cost(body) });
         if rest.advance(db, 1, is_affordable)? {
             return Ok(rest.found);
         }
@@ -122,9 +103,9 @@ impl LogScans {
     }
 
     /// As [`LogScans::finish`], for [`Db::read_retractions`].
-    fn finish_retractions(&mut self, db: &Db, budget: &mut u64) -> Result<()> {
+    fn finish_retractions(&mut self, db: &Db) -> Result<()> {
         self.failure.take().map_or(Ok(()), Err)?;
-        if db.read_retractions(1, |body| spend(budget, cost(body)))? {
+        if db.read_retractions(1, |body| spend(&mut self.budget, cost(body)))? {
             return Ok(());
         }
         (self.is_needed, self.reads_retractions) = (true, true);
@@ -150,58 +131,46 @@ fn cancelled() -> Error {
     Error::new(Code::Cancelled, "the scan of the log was cancelled")
 }
 
-/// Runs `evaluate`, whose scans of the log fail with `CANCELLED` soon after `is_cancelled` returns true.
-pub fn with_cancellable_scans<R>(
-    is_cancelled: impl Fn() -> bool + 'static,
-    evaluate: impl FnOnce() -> R,
-) -> R {
-    let _guard = ScopeGuard::enter(Scope::Reader(Box::new(is_cancelled)));
-    evaluate()
-}
-
 /// The retractions after `t` of facts that `entities` had before it. In a writer, they may be incomplete, which
 /// [`check_complete`] reports once all scans are known.
 ///
 /// # Errors
 /// `CANCELLED`, and store errors.
-pub(super) fn ended_older_facts(db: &Db, t: T, entities: FxHashSet<EntityId>) -> Result<Vec<Datom>> {
+pub(super) fn ended_older_facts(
+    db: &Db,
+    t: T,
+    entities: FxHashSet<EntityId>,
+    caller: &Caller<'_>,
+) -> Result<Vec<Datom>> {
     let (incarnation, asserted) = (db.incarnation(), FxHashSet::default());
     let mut scan = LogScan { incarnation, t, entities, next: t, asserted, found: Vec::new() };
-    SCOPE.with_borrow_mut(|scope| {
-        let is_cancelled = match scope {
-            Some(Scope::Writer(scans, budget)) => return scans.finish(db, scan, budget),
-            Some(Scope::Reader(is_cancelled)) => Some(&*is_cancelled),
-            None => None,
-        };
-        match scan.advance(db, LOG_BATCH, |_| !is_cancelled.is_some_and(|is_cancelled| is_cancelled()))? {
-            true => Ok(scan.found),
-            false => Err(cancelled()),
-        }
-    })
+    if let Some(scans) = caller.log_scans {
+        return scans.borrow_mut().finish(db, scan);
+    }
+    let is_complete = scan.advance(db, LOG_BATCH, |_| !is_cancelled(caller))?;
+    if is_complete { Ok(scan.found) } else { Err(cancelled()) }
 }
 
 /// Completes [`Db::read_retractions`].
 ///
 /// # Errors
 /// As [`ended_older_facts`] and [`check_complete`].
-pub(in crate::tx) fn read_retractions(db: &Db) -> Result<()> {
-    SCOPE.with_borrow_mut(|scope| {
-        let is_complete = match scope {
-            Some(Scope::Writer(scans, budget)) => return scans.finish_retractions(db, budget),
-            Some(Scope::Reader(is_cancelled)) => db.read_retractions(LOG_BATCH, |_| !is_cancelled())?,
-            None => db.read_retractions(LOG_BATCH, |_| true)?,
-        };
-        if is_complete { Ok(()) } else { Err(cancelled()) }
-    })
+pub(in crate::tx) fn read_retractions(db: &Db, caller: &Caller<'_>) -> Result<()> {
+    if let Some(scans) = caller.log_scans {
+        return scans.borrow_mut().finish_retractions(db);
+    }
+    let is_complete = db.read_retractions(LOG_BATCH, |_| !is_cancelled(caller))?;
+    if is_complete { Ok(()) } else { Err(cancelled()) }
 }
 
 /// # Errors
 /// `OVERLOADED`, which the writer does not deliver, if a scan was too long for it.
-pub(in crate::tx) fn check_complete() -> Result<()> {
-    match SCOPE.with_borrow(|scope| matches!(scope, Some(Scope::Writer(scans, _)) if scans.is_needed)) {
-        true => Err(waiting()),
-        false => Ok(()),
-    }
+pub(in crate::tx) fn check_complete(caller: &Caller<'_>) -> Result<()> {
+    if caller.log_scans.is_some_and(|scans| scans.borrow().is_needed) { Err(waiting()) } else { Ok(()) }
+}
+
+fn is_cancelled(caller: &Caller<'_>) -> bool {
+    caller.supervisor.is_some_and(|supervisor| supervisor.cancellation().load(Ordering::Relaxed))
 }
 
 impl LogScan {
@@ -239,18 +208,5 @@ impl LogScan {
         }
         self.next = T(body.t.0 + 1);
         Ok(())
-    }
-}
-
-impl ScopeGuard {
-    fn enter(scope: Scope) -> ScopeGuard {
-        SCOPE.set(Some(scope));
-        ScopeGuard
-    }
-}
-
-impl Drop for ScopeGuard {
-    fn drop(&mut self) {
-        SCOPE.set(None);
     }
 }

@@ -13,16 +13,19 @@ use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::ValueRef;
 use crate::schema::bootstrap::attr;
 use crate::tx::ahead::each;
+use crate::tx::functions::Caller;
 
-/// Those of `entities` that had a fact both before and after transaction `t`, as far as `readable` shows.
+/// Those of `entities` that had a fact both before and after transaction `t`, as far as the caller can read.
 ///
 /// # Errors
 /// `CANCELLED`, and store errors.
 pub(super) fn with_older_facts(
-    (whole, readable): (&Db, &Db),
+    whole: &Db,
     t: T,
     entities: impl Iterator<Item = EntityId>,
+    caller: &Caller<'_>,
 ) -> Result<FxHashSet<EntityId>> {
+    let readable = caller.readable(whole);
     let after = readable.as_of(t);
     let (mut older, mut unknown) = (FxHashSet::default(), FxHashSet::default());
     let has_older = |e| find_fact(&after, e, |fact| fact.t < t);
@@ -37,7 +40,7 @@ pub(super) fn with_older_facts(
         },
     )?;
     if !unknown.is_empty() && may_have_dropped_facts(whole, t)? {
-        let facts = readable.shown(ended_older_facts(whole, t, unknown)?)?;
+        let facts = readable.shown(ended_older_facts(whole, t, unknown, caller)?)?;
         older.extend(facts.into_iter().map(|fact| fact.e));
     }
     Ok(older)

@@ -2,6 +2,9 @@
 
 mod model;
 
+use std::cell::RefCell;
+use std::sync::atomic::AtomicBool;
+
 use annals_edn::Code;
 
 use super::excisions::{indexed, indexed_in};
@@ -9,8 +12,8 @@ use super::sequences::combined;
 use super::*;
 use crate::database::{Actor, Restriction};
 use crate::datoms::range::{Batch, Columns};
-use crate::tx::revert::log_scans::{LogScans, with_cancellable_scans};
-use crate::tx::{Guard, transact_as};
+use crate::tx::Guard;
+use crate::tx::{LogScans, Supervisor};
 
 /// A policy that permits reading and writing the facts that satisfy a predicate.
 #[derive(Clone)]
@@ -38,14 +41,21 @@ fn only(is_visible: impl Fn(&Datom) -> bool + Send + Sync + 'static) -> Only {
     Only(Arc::new(is_visible))
 }
 
-fn decide_under(world: &World, (read, write): (&Only, &Only), text: &str) -> Result<Arc<TxBody>, Error> {
+fn decide_under(world: &World, policy: (&Only, &Only), text: &str) -> Result<Arc<TxBody>, Error> {
+    decide_guarded(world, policy, text, Context::default())
+}
+
+fn decide_guarded(
+    world: &World,
+    (read, write): (&Only, &Only),
+    text: &str,
+    context: Context<'_>,
+) -> Result<Arc<TxBody>, Error> {
     let readable = world.db.restricted(Arc::new(read.clone()));
     let permits = |_: &Db, _: (&Db, &Db), datoms: &[Datom]| Ok(datoms.iter().map(&*write.0).collect());
     let guard = Guard { readable: &readable, functions: &[], permits: &permits, explain: false };
-    let (limits, actor) = (world.limits, Actor::new("key:test".into(), [].into()));
-    let context =
-        Context { now: world.now, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
-    transact_as(&world.db, &read_one(text)?, &context, &actor, Some(guard))
+    let actor = Actor::new("key:test".into(), [].into());
+    world.decide_in(text, Context { actor: Some(&actor), guard: Some(guard), ..context })
 }
 
 fn world_of(options: Options, transactions: &[&str]) -> World {
@@ -57,16 +67,33 @@ fn world_of(options: Options, transactions: &[&str]) -> World {
 }
 
 /// Evaluates as a writer does. Also returns the number of scans that ran outside it.
-fn in_writer<R>(world: &World, evaluate: impl Fn() -> R) -> (R, usize) {
-    let (mut scans, mut runs) = (LogScans::default(), 0);
+fn in_writer<R>(world: &World, evaluate: impl Fn(Context<'_>) -> R) -> (R, usize) {
+    let (scans, mut runs) = (RefCell::default(), 0);
     loop {
-        let outcome = scans.in_writer(&evaluate);
-        if !scans.is_needed() {
+        let outcome = evaluate(of_writer(&scans));
+        if !scans.borrow().is_needed() {
             return (outcome, runs);
         }
-        scans.run(&world.db, || false);
+        scans.borrow_mut().run(&world.db, || false);
         runs += 1;
     }
+}
+
+fn of_writer(scans: &RefCell<LogScans>) -> Context<'_> {
+    scans.borrow_mut().begin();
+    Context { log_scans: Some(scans), ..Context::default() }
+}
+
+/// The code with which an evaluation fails if it is cancelled from the start.
+fn when_cancelled<R>(evaluate: impl Fn(Context<'_>) -> Result<R, Error>) -> Option<Code> {
+    struct Cancelled(AtomicBool);
+    impl Supervisor for Cancelled {
+        fn cancellation(&self) -> &AtomicBool {
+            &self.0
+        }
+    }
+    let supervisor: Arc<dyn Supervisor> = Arc::new(Cancelled(true.into()));
+    evaluate(Context { supervisor: Some(&supervisor), ..Context::default() }).err().map(|error| error.code())
 }
 
 /// The transactions have the t 2, 3 and so on.
@@ -199,23 +226,22 @@ fn only_data_without_history_needs_the_later_log_which_is_scanned_outside_the_wr
         [(true, ["[]", "[]"], 0), (true, ["[]", seen], 0), (true, [seen, "[]"], 1), (false, ["[]", "[]"], 1)]
     {
         let world = long_after_deletions(keep_history, declarations);
-        let decide = || world.decide("[[:db/revert 4] [:db/revert 5]]");
+        let decide = |context: Context<'_>| world.decide_in("[[:db/revert 4] [:db/revert 5]]", context);
         let (body, runs) = in_writer(&world, decide);
         assert_eq!((body.unwrap().datoms.len(), runs), (2, expected_runs));
-        let cancelled = with_cancellable_scans(|| true, decide).err().map(|error| error.code());
-        assert_eq!(cancelled, (expected_runs > 0).then_some(Code::Cancelled));
+        assert_eq!(when_cancelled(decide), (expected_runs > 0).then_some(Code::Cancelled));
     }
 }
 
 #[test]
 fn the_log_is_searched_for_a_deletion_once_and_outside_the_writer() {
     let world = long_after_deletions(false, ["[]", "[]"]);
-    let decide = |e: u64| world.decide(&format!("[{{:db/id {e} :p/age 1}}]")).map(drop);
-    let cancelled = with_cancellable_scans(|| true, || decide(1));
-    assert_eq!(cancelled.map_err(|error| error.code()), Err(Code::Cancelled));
-    let (deleted, runs) = in_writer(&world, || decide(1));
+    let decide =
+        |e: u64, context: Context<'_>| world.decide_in(&format!("[{{:db/id {e} :p/age 1}}]"), context);
+    assert_eq!(when_cancelled(|context| decide(1, context)), Some(Code::Cancelled));
+    let (deleted, runs) = in_writer(&world, |context| decide(1, context));
     assert_eq!((deleted.unwrap_err().code(), runs), (Code::EntityNotFound, 1));
-    let (unused, runs) = in_writer(&world, || decide(4));
+    let (unused, runs) = in_writer(&world, |context| decide(4, context));
     assert_eq!((unused.is_ok(), runs), (true, 0));
 }
 
@@ -227,11 +253,12 @@ fn a_writer_reads_what_was_committed_after_the_scan() {
     let scanned = world.db.clone();
     world.commit("[[:db/retractEntity 1]]");
     world.db = indexed(&world);
-    let mut scans = LogScans::default();
-    assert_eq!(scans.in_writer(|| world.refuse("[[:db/revert 3]]")).code(), Code::Overloaded);
-    scans.run(&scanned, || false);
-    let error = scans.in_writer(|| world.refuse("[[:db/revert 3]]"));
-    assert_eq!((error.code(), scans.is_needed()), (Code::RevertConflict, false));
+    let scans = RefCell::default();
+    let reject = || world.decide_in("[[:db/revert 3]]", of_writer(&scans)).unwrap_err();
+    assert_eq!(reject().code(), Code::Overloaded);
+    scans.borrow_mut().run(&scanned, || false);
+    let error = reject();
+    assert_eq!((error.code(), scans.borrow().is_needed()), (Code::RevertConflict, false));
 }
 
 #[test]

@@ -16,13 +16,7 @@ pub(super) fn combined<R>(
     writes: &[impl AsRef<str>],
     end: impl FnOnce(Sequence<'_>) -> Result<R, Error>,
 ) -> Result<R, Error> {
-    let context = Context {
-        now: world.now,
-        limits: world.limits,
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { now: world.now, limits: world.limits, ..Context::default() };
     let mut sequence = Sequence::new(&world.db, &context, 7)?;
     for write in writes {
         sequence.write(|db, context| transact(db, &read_one(write.as_ref())?, context))?;

@@ -1,9 +1,9 @@
 //! Which earlier datoms a new datom can hide or reveal under a read policy, as far as its predicates' text tells.
 
-use annals_db::{Actor, Columns, Datom, Db};
+use annals_db::{Columns, Datom, Db};
 use annals_edn::{Edn, Error};
 
-use super::{Policies, concealed};
+use super::{Policies, Requester, concealed};
 use crate::database_hooks::predicate::Reads;
 
 /// The read policy of one caller, for the values of one database that have the same definitions.
@@ -11,7 +11,7 @@ pub struct Visibility<'a> {
     policies: &'a Policies,
     present: &'a Db,
     read: &'a [Edn],
-    actor: &'a Actor,
+    requester: Requester<'a>,
     reads: Vec<Reads>,
     is_by_entity: bool,
 }
@@ -35,10 +35,10 @@ impl<'a> Visibility<'a> {
         policies: &'a Policies,
         present: &'a Db,
         read: &'a [Edn],
-        actor: &'a Actor,
+        requester: Requester<'a>,
     ) -> Result<Visibility<'a>, Error> {
         let mut visibility =
-            Visibility { policies, present, read, actor, reads: Vec::new(), is_by_entity: true };
+            Visibility { policies, present, read, requester, reads: Vec::new(), is_by_entity: true };
         for predicate in read {
             let compiled = policies.compiled(predicate, present).map_err(concealed)?;
             visibility.reads.push(compiled.reads(present));
@@ -58,7 +58,7 @@ impl<'a> Visibility<'a> {
     /// # Errors
     /// As [`Policies::restrict`].
     pub fn restrict(&self, db: &Db) -> Result<Db, Error> {
-        self.policies.restrict(db, db, self.read, self.actor)
+        self.policies.restrict(db, db, self.read, self.requester)
     }
 
     /// `None` if the predicates read the attribute of `datom` at most to resolve a lookup ref that is not in their text.

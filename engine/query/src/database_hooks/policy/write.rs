@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use annals_db::{Actor, Context, Datom, Db, Guard, T, TxBody, transact_as};
+use annals_db::{Actor, Context, Datom, Db, Guard, T, TxBody, transact};
 use annals_edn::{Code, Edn, Error};
 use rustc_hash::FxHashSet;
 
-use super::{Policies, Policy, denied, is_transient};
+use super::{Policies, Policy, Requester, denied, is_transient};
 
 /// The maximum number of datoms per run of a predicate, which bounds its memory.
 const BATCH_DATOMS: usize = 4096;
@@ -30,9 +30,11 @@ impl Policies {
         policy: Option<Policy<'_>>,
         explain: bool,
     ) -> Result<Arc<TxBody>, Error> {
-        let Some(policy) = policy else { return transact_as(db, tx_data, context, actor, None) };
+        let context = Context { actor: Some(actor), ..*context };
+        let Some(policy) = policy else { return transact(db, tx_data, &context) };
+        let requester = Requester { actor, supervisor: context.supervisor };
         let verdicts = |predicate: &Edn, db: &Db, around: Option<(&Db, &Db)>, datoms: &[Datom]| {
-            let run = |datoms: &[Datom]| self.verdicts(predicate, present, db, around, actor, datoms);
+            let run = |datoms: &[Datom]| self.verdicts(predicate, present, db, around, requester, datoms);
             run(datoms).or_else(|error| match error {
                 _ if is_transient(&error) => Err(error),
                 _ if explain => Err(cannot_evaluate(predicate, &error)),
@@ -47,7 +49,7 @@ impl Policies {
                 verdicts(predicate, present, None, &[])?;
             }
         }
-        let restricted = policy.read.map(|read| self.restrict(db, present, read, actor)).transpose()?;
+        let restricted = policy.read.map(|read| self.restrict(db, present, read, requester)).transpose()?;
         let permits = |db: &Db, around: (&Db, &Db), datoms: &[Datom]| -> Result<Vec<bool>, Error> {
             let mut permitted = Vec::with_capacity(datoms.len());
             for batch in datoms.chunks(BATCH_DATOMS) {
@@ -62,7 +64,7 @@ impl Policies {
         };
         let readable = restricted.as_ref().unwrap_or(db);
         let guard = Guard { readable, functions: policy.functions, permits: &permits, explain };
-        transact_as(db, tx_data, context, actor, Some(guard))
+        transact(db, tx_data, &Context { guard: Some(guard), ..context })
     }
 
     /// `body` as it is reported to its author: the datoms that `read` permits with `$` = `present`, and the retractions

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::internal::unless_missed;
 use annals_db::range::BATCH_ROWS;
-use annals_db::{Batch, Column, Columns, Value};
+use annals_db::{Batch, Column, Columns, Supervisor, Value};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::{DatomPredicate, OnFailure, Purpose, States, is_transient};
 use crate::batches::radix_sort;
-use crate::database_hooks::stored_query::supervision::Supervision;
+use crate::database_hooks::supervision::Supervision;
 use crate::prepared::Prepared;
 use crate::run::budget::{QueryCtx, QueryLimits};
 use crate::values::argument::Argument;
@@ -38,6 +38,7 @@ pub(super) struct Run<'a> {
     pub inputs: &'a [Datum],
     pub rows: &'a Batch,
     pub on_failure: OnFailure,
+    pub supervisor: Option<&'a dyn Supervisor>,
 }
 
 impl DatomPredicate {
@@ -166,7 +167,7 @@ impl Run<'_> {
             limits = QueryLimits { rows: POLICY_ROWS, datoms: POLICY_ROWS, bytes: POLICY_BYTES, ..limits };
         }
         let prepared = self.predicate.prepared_for(&args)?;
-        let supervision = Supervision::current();
+        let supervision = Supervision::new(self.supervisor);
         let ctx = supervision.ctx(limits);
         let mut result = prepared.run_on_columns(&args, ctx, call.rows_input(), &columns)?;
         let mut found = Vec::new();

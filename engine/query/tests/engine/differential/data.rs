@@ -149,7 +149,7 @@ fn schema(domain: Domain, random: &mut Random, flip: bool) -> String {
 fn decided(db: &Db, text: &str, now: i64) -> Result<Arc<TxBody>, Error> {
     let functions = Datalog::default();
     let limits = Limits::default();
-    let context = Context { now, limits, functions: &functions, client_id: None, request_hash: 0 };
+    let context = Context { now, limits, functions: &functions, ..Context::default() };
     transact(db, &read_one(text).expect("generated tx-data are EDN"), &context)
 }
 

@@ -53,7 +53,7 @@ pub struct Example {
 
 fn commit(db: &Db, text: &str) -> Db {
     let (now, functions) = (db.basis().0 as i64 + 1, &Datalog::default());
-    let context = Context { now, limits: Limits::default(), functions, client_id: None, request_hash: 0 };
+    let context = Context { now, functions, ..Context::default() };
     let body = transact(db, &read_one(text).expect("it is EDN"), &context).expect("it is accepted");
     db.apply(&body).expect("it is the next transaction")
 }

@@ -108,7 +108,7 @@ impl Writer {
 }
 
 pub(crate) fn context(functions: &Datalog) -> Context<'_> {
-    Context { now: 1_700_000_000_000, limits: Limits::default(), functions, client_id: None, request_hash: 0 }
+    Context { now: 1_700_000_000_000, functions, ..Context::default() }
 }
 
 /// Applies transactions without a policy.

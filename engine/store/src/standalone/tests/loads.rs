@@ -51,13 +51,7 @@ impl Prepared {
         let base =
             Base::open(root, Arc::new(CachedPort::fetched(Arc::new(fetch), &caches).unwrap())).unwrap();
         let mut loader = Loader::new(&base, fastrand::u64(..), 0, &*segments).unwrap();
-        let context = Context {
-            now: 5,
-            limits: Limits::default(),
-            functions: &NoFunctions,
-            client_id: None,
-            request_hash: 0,
-        };
+        let context = Context { now: 5, ..Context::default() };
         let body = annals_db::transact(loader.db(), &read_one(&note("loaded")).unwrap(), &context).unwrap();
         loader.append(Arc::unwrap_or_clone(body)).unwrap();
         Prepared(loader.finish(&|_, _| ()).unwrap(), segments.clone())

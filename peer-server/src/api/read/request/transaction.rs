@@ -120,7 +120,7 @@ impl Resolver<'_> {
             speculator.restricted(Speculation { db, bodies: Vec::new() })?
         } else {
             let (writes, snapshot) = (state.writes.clone(), snapshot.clone());
-            let run = move || speculator.preview(&db, &writes, &snapshot);
+            let run = move |supervisor: &_| speculator.preview(&db, &writes, &snapshot, supervisor);
             let (speculation, warnings) = self.speculate(run).await?;
             self.warnings = vec![warnings];
             speculation

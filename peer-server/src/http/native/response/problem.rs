@@ -55,8 +55,7 @@ pub(super) fn place(syntax: Syntax, error: &Error) -> Option<Edn> {
 fn details(error: &Error) -> Edn {
     let mut details: Vec<(&str, Option<Edn>)> = Vec::new();
     for (name, value) in public_details(error) {
-        let is_member = [FIELD, TX_ID, REQUEST_ID].contains(&name)
-            || POSITION.contains(&name);
+        let is_member = [FIELD, TX_ID, REQUEST_ID].contains(&name) || POSITION.contains(&name);
         if !is_member && details.iter().all(|(known, _)| *known != name) {
             details.push((name, Some(text(value))));
         }

@@ -1,6 +1,6 @@
 //! The errors for changes of the grants that would give more access than they name.
 
-use annals_edn::{Error, Code};
+use annals_edn::{Code, Error};
 
 use super::{Lift, MAX_HINTED_GRANTS, RESTRICTIONS_VERSION};
 

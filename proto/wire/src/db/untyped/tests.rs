@@ -26,13 +26,7 @@ fn db() -> Db {
         )
     };
     let scalars: String = ValueType::ALL.iter().filter(|ty| **ty != ValueType::Tuple).map(scalar).collect();
-    let context = Context {
-        now: 0,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { ..Context::default() };
     [SCHEMA, &format!("[{scalars}]")]
         .iter()
         .fold(Db::empty(Incarnation(1), Options::default()), |db, text| {

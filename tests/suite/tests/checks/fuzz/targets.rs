@@ -178,7 +178,7 @@ fn sound(error: &Error) {
 
 fn context() -> Context<'static> {
     let limits = Limits { datoms: 5_000, bytes: 1 << 18, ..Limits::default() };
-    Context { now: 1_700_000_000_000, limits, functions: &NoFunctions, client_id: None, request_hash: 0 }
+    Context { now: 1_700_000_000_000, limits, ..Context::default() }
 }
 
 fn worlds() -> [Db; 2] {

@@ -81,8 +81,7 @@ async fn an_imported_shop_rejects_an_order_for_a_customer_who_is_being_deleted()
             }
         };
         let outcomes = [ordered, deleted].map(|outcome| outcome.err().map(|error| error.code()));
-        let possible =
-            [[Some(Code::ReferenceNotFound), None], [None, Some(Code::EntityReferenced)]];
+        let possible = [[Some(Code::ReferenceNotFound), None], [None, Some(Code::EntityReferenced)]];
         assert!(possible.contains(&outcomes), "{outcomes:?}");
     }
 }

@@ -161,13 +161,7 @@ fn a_commit_after_one_from_the_future_gives_a_warning() {
     let store = Standalone::open(&annals_store::url_of(&home.path("data")), &Config::default());
     let mut log = store.unwrap().unwrap().log("notes").unwrap();
     let in_2100 = 4_102_444_800_000;
-    let context = Context {
-        now: in_2100,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { now: in_2100, ..Context::default() };
     let body =
         annals_db::transact(&log.tip().unwrap().db.fork(), &annals_edn::read_one("[]").unwrap(), &context);
     log.append(&[body.unwrap()]).unwrap();

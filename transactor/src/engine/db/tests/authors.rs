@@ -18,7 +18,7 @@ fn restricted(principal: &str) -> Author {
 
 async fn send(group: &GroupMember<DbEngine>, author: &Author, id: u128, text: &'static str) -> Answer {
     let request = Request::new(id, Bytes::from_static(text.as_bytes()));
-    group.transact_as(Some(author.clone()), DB, request, Instant::now() + DEADLINE).await
+    group.transact(Some(author.clone()), DB, request, Instant::now() + DEADLINE).await
 }
 
 async fn people() -> GroupMember<DbEngine> {
@@ -39,12 +39,12 @@ async fn ids_and_reports_are_scoped_to_the_principal() {
         |author: &Author, id| find_as(engine, &slot.tip().value, author, id).unwrap().map(|known| known.t);
     assert_eq!([status(&ann, 1), status(&bob, 1), status(&ann, 2)], [Some(3), None, None]);
 
-    let report = engine.report_as(&slot.tip().value, &first, &ann, true).unwrap();
+    let report = engine.report(&slot.tip().value, &first, &ann, true).unwrap();
     assert_eq!((report.datom_count, report.lineage.len()), (3, 0));
     transact(&running, 3, r#"[[:db/add [:p/name "x"] :p/owner "key:bob"]]"#).await.unwrap();
     let again = send(&running, &ann, 1, ANNS).await.unwrap();
     assert_eq!((again.t, again.replayed), (3, true));
-    assert_eq!(engine.report_as(&slot.tip().value, &again, &ann, true).unwrap().datom_count, 1);
+    assert_eq!(engine.report(&slot.tip().value, &again, &ann, true).unwrap().datom_count, 1);
     stop(running).await;
 }
 
@@ -55,7 +55,7 @@ async fn a_report_that_cannot_be_built_is_not_a_rejection() {
     let mut receipt = send(&running, &ann, 1, ANNS).await.unwrap();
     receipt.body.truncate(1);
     for author in [ann, Author::of_key("key:ann", None)] {
-        let error = engine.report_as(&slot.tip().value, &receipt, &author, true).unwrap_err();
+        let error = engine.report(&slot.tip().value, &receipt, &author, true).unwrap_err();
         assert_eq!((error.code(), error.detail("t")), (Code::UnknownOutcome, Some("3")));
     }
     stop(running).await;

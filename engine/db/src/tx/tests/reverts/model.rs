@@ -157,8 +157,12 @@ fn check_revert(
     let ssn: AttrId = attribute(&world.db, "p/ssn");
     let policy = only(move |datom| datom.e.0 != HIDDEN && datom.a != ssn);
     let decide = |world: &World, text: &str| {
-        let (body, _) = in_writer(world, || {
-            if is_guarded { decide_under(world, (&policy, &policy), text) } else { world.decide(text) }
+        let (body, _) = in_writer(world, |context| {
+            if is_guarded {
+                decide_guarded(world, (&policy, &policy), text, context)
+            } else {
+                world.decide_in(text, context)
+            }
         });
         let is_leak = |error: &Error| is_guarded && error.message().contains(":p/ssn");
         body.inspect_err(|error| assert!(!is_leak(error), "{error}")).map_err(|error| error.code().as_str())

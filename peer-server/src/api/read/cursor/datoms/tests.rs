@@ -39,13 +39,7 @@ impl Sink for Taken {
 fn changed() -> Db {
     let mut db = Db::empty(Incarnation(1), Options::default());
     let mut commit = |forms: &str, now| {
-        let context = Context {
-            now,
-            limits: Limits::default(),
-            functions: &NoFunctions,
-            client_id: None,
-            request_hash: 0,
-        };
+        let context = Context { now, ..Context::default() };
         let body = transact(&db, &read_one(forms).unwrap(), &context).unwrap();
         db = db.apply(&body).unwrap();
     };
