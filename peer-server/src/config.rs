@@ -3,8 +3,8 @@
 mod auth;
 mod http;
 mod live;
+mod loading;
 mod quotas;
-mod server;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -22,16 +22,15 @@ pub(crate) use self::auth::parse_pair_at;
 pub use self::auth::{Auth, parse_pair};
 pub use self::http::{Http, Web};
 pub use self::live::LiveLimits;
+pub use self::loading::LoadingConfig;
 pub(crate) use self::quotas::ANONYMOUS;
 pub use self::quotas::{PrincipalQuota, Quota, Quotas};
-pub use self::server::ServerConfig;
 use crate::Result;
 
 /// The maximum length of a database name.
 pub(crate) const MAX_NAME_BYTES: usize = 128;
 
-/// Most of the configuration of a peer server; [`ServerConfig`] has all keys. Relative paths are resolved against the
-/// file's directory.
+/// The configuration of a peer server. Relative paths are resolved against the file's directory.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -65,6 +64,9 @@ pub struct Config {
     /// Limits on live queries.
     #[serde(default)]
     pub live: LiveLimits,
+    /// Which databases are kept in memory.
+    #[serde(default)]
+    pub loading: LoadingConfig,
     /// The memory limit of the process.
     #[serde(default)]
     pub memory: MemoryConfig,
@@ -85,7 +87,7 @@ pub struct Config {
     /// Key pairs and other authentication settings.
     #[serde(default)]
     pub auth: Auth,
-    /// The provider whose JWTs are accepted.
+    /// The providers whose JWTs are accepted.
     #[serde(default)]
     pub jwt: JwtConfig,
     /// The web listener.
@@ -233,12 +235,7 @@ impl Config {
     /// # Errors
     /// `CONFIG`, with the source and the key.
     pub fn of(settings: &Settings) -> Result<Config> {
-        settings.read::<Config>()?.completed(settings)
-    }
-
-    /// Validates what was read from `settings`, and resolves its paths.
-    fn completed(self, settings: &Settings) -> Result<Config> {
-        let mut config = self;
+        let mut config: Config = settings.read()?;
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "'transactors' must list at least one address")
                 .with("field", "transactors"));

@@ -10,12 +10,11 @@
 //! Datomic's command-line flags; [`scheduler`] the sharing
 //! of threads, cores and memory; [`activity`] statistics and the slow-query log; [`forward`] the client of the
 //! transactors; [`api`] the operations; [`grpc`] the gRPC front end; [`http`](mod@crate::http) the HTTP front ends;
-//! `metrics`; [`server`] startup and shutdown; `compat` the paths of earlier releases. `flags` and `http` need the
+//! `metrics`; [`server`] startup and shutdown. `flags` and `http` need the
 //! default feature `http`, which an embedded database turns off.
 
 pub mod activity;
 pub mod api;
-mod compat;
 pub mod config;
 #[cfg(feature = "http")]
 pub mod flags;
@@ -27,10 +26,8 @@ mod metrics;
 pub mod scheduler;
 pub mod server;
 
-#[doc(hidden)]
-pub use compat::{cursor, plans, request, services, stream};
-pub use config::{Config, ServerConfig};
-pub use server::{PeerServer, run, run_as};
+pub use config::Config;
+pub use server::{PeerServer, run};
 
 /// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

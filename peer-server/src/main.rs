@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use annals_edn::{Code, Error};
-use annals_peer_server::ServerConfig;
+use annals_peer_server::Config;
 use annals_peer_server::flags::Flags;
 use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::{LogFormat, traces};
@@ -12,7 +12,7 @@ use annals_transport::{Settings, process};
 use clap::Parser;
 
 #[global_allocator]
-static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
+static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
 
 /// Run a peer server, which executes queries for clients and forwards their writes
 #[derive(Parser)]
@@ -35,7 +35,7 @@ struct Arguments {
 }
 
 /// Combines the configuration file, the environment and the flags.
-fn config(arguments: &Arguments) -> Result<ServerConfig, Error> {
+fn config(arguments: &Arguments) -> Result<Config, Error> {
     if arguments.flags.is_transient()? {
         return Err(Error::new(
             Code::Unsupported,
@@ -45,7 +45,7 @@ fn config(arguments: &Arguments) -> Result<ServerConfig, Error> {
     }
     let settings = Settings::of_process(Kind::PeerServer, arguments.config.as_deref(), &arguments.set)?;
     settings.warnings(Kind::PeerServer).iter().for_each(|warning| tracing::warn!("{warning}"));
-    ServerConfig::of(&arguments.flags.apply(settings)?)
+    Config::of(&arguments.flags.apply(settings)?)
 }
 
 fn main() -> ExitCode {
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     let (format, level) = (arguments.log_format, arguments.log_level.clone());
     process::run(format, &level, |stop| async move {
         let config = config(&arguments)?;
-        let _last_spans = traces::start(&config.core.tracing, "annals-peer-server")?;
-        annals_peer_server::server::run_configured(config, stop, |_| {}).await
+        let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
+        annals_peer_server::server::run(config, stop, |_| {}).await
     })
 }

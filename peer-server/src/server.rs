@@ -12,18 +12,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_peer::internal::{keep_warm, report_data_loss};
 use annals_peer::query::{QueryLimits, Resources};
-use annals_peer::store::internal::is_outage;
+use annals_peer::store::is_outage;
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Roots, Selection};
+use annals_peer::{keep_warm, report_data_loss};
 use annals_transport::auth::routes::Route;
-use annals_transport::internal::{ProgressWatch, Startup};
 use annals_transport::process::memory::choose_page_size;
 use annals_transport::server::LocalTransactions;
 use annals_transport::{
     Audit, CancellationToken, Handle, Limits, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
 };
+use annals_transport::{ProgressWatch, Startup};
 use annals_wire::v1;
 use tokio::sync::watch;
 
@@ -38,7 +38,7 @@ use crate::api::live::Live;
 use crate::api::read::cursor::parked::Parked;
 use crate::api::read::plans::Plans;
 use crate::api::read::workers::Workers;
-use crate::config::{Config, LiveLimits, Queries, Quotas, ServerConfig};
+use crate::config::{Config, LiveLimits, Queries, Quotas};
 use crate::forward::Forward;
 use crate::grpc::routes;
 use crate::metrics;
@@ -150,18 +150,9 @@ impl PeerServer {
     /// # Errors
     /// `CONFIG` when the address, a certificate, a credential or the store cannot be used.
     pub async fn start(config: Config) -> Result<PeerServer> {
-        Self::start_configured(config.into()).await
-    }
-
-    /// Like [`PeerServer::start`], with the complete configuration.
-    ///
-    /// # Errors
-    /// As [`PeerServer::start`].
-    pub async fn start_configured(complete: ServerConfig) -> Result<PeerServer> {
-        complete.check()?;
-        let config = complete.core.clone();
+        config.check()?;
         let identity = TlsIdentity::load(config.tls_files())?;
-        let credentials = Credentials::load(&complete)?;
+        let credentials = Credentials::load(&config)?;
         let reads = Reads::of(&config)?;
         config.memory.limit_column_caches();
         annals_peer::query::limit_compiled_caches(config.memory.limit_bytes());
@@ -171,7 +162,7 @@ impl PeerServer {
             limits.connections.min((config.memory.limit_bytes() / MEMORY_PER_CONNECTION) as usize);
         let server = Server::bind(&config.listen, identity.clone(), limits)?;
         config.auth.check_listener(server.local_addr())?;
-        let (server, web) = Web::bind(server, &complete)?;
+        let (server, web) = Web::bind(server, &config)?;
         let mut server =
             server.with_buffer_bytes(buffer_bytes as usize).with_audit(Audit::new(&config.audit)?);
         if let Some(listen) = &config.health_listen {
@@ -193,11 +184,11 @@ impl PeerServer {
             identity.clone(),
             roots.clone(),
             credentials.access(),
-            complete.loading(),
+            config.peer_loading(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
         let mut server = Self::serve(server, peer, identity, names, reads, web)?;
-        server.begin_warming(complete.warm_up);
+        server.begin_warming(std::time::Duration::from_secs(config.loading.warm_up_seconds.into()));
         credentials.maintain(&server.tasks);
         let probe =
             server.store.clone().probe(annals_peer::roots::CHECK_INTERVAL, move || roots.check_store());
@@ -205,18 +196,10 @@ impl PeerServer {
         Ok(server)
     }
 
-    /// Serves the latest state of the databases in the store at `url`, read-only, on a free loopback port.
+    /// Serves the latest state of the databases in stores, read-only, on a free loopback port. They are named as in [`Peer::of_stores`].
     ///
     /// # Errors
-    /// An error of the store; `CONFIG` when a certificate cannot be used.
-    pub async fn start_on_store(url: &str, tls: TlsFiles) -> Result<PeerServer> {
-        Self::start_on_stores(&[url], tls).await
-    }
-
-    /// Like [`PeerServer::start_on_store`], for several stores. Databases are named as in [`Peer::of_stores`].
-    ///
-    /// # Errors
-    /// As [`PeerServer::start_on_store`].
+    /// An error of a store; `CONFIG` when a certificate cannot be used.
     pub async fn start_on_stores(urls: &[impl AsRef<str>], tls: TlsFiles) -> Result<PeerServer> {
         let identity = TlsIdentity::load(tls)?;
         let server = Server::bind("127.0.0.1:0", identity.clone(), Limits::clients())?;
@@ -269,8 +252,8 @@ impl PeerServer {
     /// Sends single transactions to a transactor in this process, and follows its feed, by calling it. It must be the
     /// only one that this server is configured with.
     pub fn commit_through(&self, transactor: LocalTransactions) {
-        if let Some(feed) = annals_transport::internal::local_feed_of(&transactor) {
-            annals_peer::internal::follow_locally(&self.api.peer, feed);
+        if let Some(feed) = annals_transport::local_feed_of(&transactor) {
+            annals_peer::follow_locally(&self.api.peer, feed);
         }
         self.api.forward.local.get_or_init(|| transactor);
     }
@@ -344,58 +327,21 @@ async fn open_roots(server: &Server, config: &Config, identity: &TlsIdentity) ->
     Startup::begin(server)?.open_store(open, is_outage).await
 }
 
-/// Runs the peer server that the file `config` describes; see [`run_as`].
+/// Runs a peer server until `stop` resolves. `ready` is called once it has caught up.
 ///
 /// # Errors
-/// Those of [`Config::load`] and [`run_as`].
+/// Those of [`PeerServer::start`].
 pub async fn run(
-    config: &Path,
-    stop: impl Future<Output = ()>,
-    ready: impl FnOnce(SocketAddr),
-) -> Result<()> {
-    let config = ServerConfig::of(&annals_transport::Settings::file(config)?)?;
-    run_configured(config, stop, move |server: &PeerServer| ready(server.local_addr())).await
-}
-
-/// Runs a peer server until `stop` resolves; `ready` is called with its address once it has caught up.
-///
-/// # Errors
-/// Those of [`PeerServer::start`].
-pub async fn run_as(
-    config: Config,
-    stop: impl Future<Output = ()>,
-    ready: impl FnOnce(SocketAddr),
-) -> Result<()> {
-    run_with(config, stop, move |server: &PeerServer| ready(server.local_addr())).await
-}
-
-/// Like [`run_as`], but `ready` is called with the server.
-///
-/// # Errors
-/// Those of [`PeerServer::start`].
-pub async fn run_with(
     config: Config,
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(&PeerServer),
 ) -> Result<()> {
-    run_configured(config.into(), stop, ready).await
-}
-
-/// Like [`run_with`], with the complete configuration.
-///
-/// # Errors
-/// Those of [`PeerServer::start`].
-pub async fn run_configured(
-    mut config: ServerConfig,
-    stop: impl Future<Output = ()>,
-    ready: impl FnOnce(&PeerServer),
-) -> Result<()> {
-    config.core = config.core.of_host(&machine_name().unwrap_or_default());
-    choose_page_size(config.core.memory.limit_bytes());
+    let config = config.of_host(&machine_name().unwrap_or_default());
+    choose_page_size(config.memory.limit_bytes());
     let mut stop = std::pin::pin!(stop);
     let server = tokio::select! {
         biased;
-        server = PeerServer::start_configured(config) => server?,
+        server = PeerServer::start(config) => server?,
         // The startup may be waiting for the store.
         () = &mut stop => return Ok(()),
     };

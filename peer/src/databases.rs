@@ -15,7 +15,7 @@ use annals_db::segment::{Base, SegmentPort};
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error, Kind};
 use annals_store::CachedPort;
-use annals_store::internal::{carry_over, tidy_among};
+use annals_store::{carry_over, tidy_among};
 use annals_wire::v1;
 use tokio::sync::watch;
 
@@ -37,7 +37,6 @@ pub trait Roots: Send + Sync {
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)>;
 
     /// Like [`Roots::open`], but the root is read through the port that `wrap` returns.
-    #[doc(hidden)]
     fn open_through(
         &self,
         incarnation: Incarnation,
@@ -66,13 +65,11 @@ pub trait Roots: Send + Sync {
     }
 
     /// What fetches segments from the transactors, if anything does.
-    #[doc(hidden)]
     fn segment_source(&self) -> Option<&annals_transport::SegmentSource> {
         None
     }
 
     /// The caches through which its roots are read, if they can be warmed.
-    #[doc(hidden)]
     fn cache(&self) -> Option<Arc<CachedPort>> {
         None
     }

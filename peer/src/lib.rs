@@ -37,19 +37,14 @@ pub use annals_query as query;
 pub use annals_store as store;
 pub use annals_transport::{TlsFiles, TlsIdentity};
 pub use databases::{Database, Databases, Roots};
+pub use feed::follow_locally;
 pub use loading::Loading;
+pub use loss_report::report_data_loss;
+pub use observations::{Observations, request_outage};
 pub use peer::{Config, Peer, Selection};
 pub use stores::Stores;
 pub use unserved::open;
-
-/// Items for the other crates of this workspace. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::feed::follow_locally;
-    pub use crate::loss_report::report_data_loss;
-    pub use crate::observations::{Observations, request_outage};
-    pub use crate::warming::keep_warm;
-}
+pub use warming::keep_warm;
 
 /// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

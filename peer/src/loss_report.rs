@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_store::internal::data_loss_note;
+use annals_store::data_loss_note;
 use annals_transport::Readiness;
 
 use crate::Peer;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use annals_transport::internal::LocalFeed;
-use annals_transport::internal::Padding;
+use annals_transport::LocalFeed;
+use annals_transport::Padding;
 use annals_transport::{ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{is_broken, v1};

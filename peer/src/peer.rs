@@ -135,7 +135,7 @@ impl Peer {
         let paths = Arc::new(Paths::new(config.transactors.clone()));
         if let Some(source) = roots.segment_source() {
             let paths = paths.clone();
-            annals_transport::internal::abandon_fetches_if(source, move || paths.note_stall());
+            annals_transport::abandon_fetches_if(source, move || paths.note_stall());
         }
         let (queue, worker) = maintenance::worker();
         let databases = Arc::new(Databases::maintained(roots, queue));

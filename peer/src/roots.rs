@@ -76,7 +76,7 @@ impl Roots for Fetched {
     }
 
     fn check_store(&self) -> Result<()> {
-        annals_store::internal::check_disk_cache(&self.0)
+        annals_store::check_disk_cache(&self.0)
     }
 
     fn segment_source(&self) -> Option<&SegmentSource> {
@@ -129,7 +129,7 @@ impl Roots for Stored {
     }
 
     fn cache(&self) -> Option<Arc<CachedPort>> {
-        Some(annals_store::internal::cache_of(&self.store))
+        Some(annals_store::cache_of(&self.store))
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::segment::Base;
-use annals_store::internal::{HotList, SAMPLE_INTERVAL, Warmer};
+use annals_store::{HotList, SAMPLE_INTERVAL, Warmer};
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use futures_util::future::join_all;

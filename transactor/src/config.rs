@@ -55,7 +55,7 @@ use annals_edn::{Code, Error};
 use annals_store::config::bytes;
 use annals_store::{CacheConfig, Caches, MemoryConfig};
 use annals_transport::telemetry::secrets::shown;
-use annals_transport::{AuditConfig, JwtIssuers, Settings, TlsFiles, TracingConfig};
+use annals_transport::{AuditConfig, JwtConfig, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};
@@ -127,7 +127,7 @@ pub struct Config {
     pub tracing: TracingConfig,
     /// The issuers whose JWTs are accepted from clients that connect directly.
     #[serde(default)]
-    pub jwt: JwtIssuers,
+    pub jwt: JwtConfig,
     /// The audit log.
     #[serde(default)]
     pub audit: AuditConfig,

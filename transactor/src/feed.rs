@@ -6,9 +6,3 @@
 pub(crate) mod contact;
 mod cursors;
 pub(crate) mod subscribe;
-
-#[doc(hidden)]
-pub use crate::replica::{
-    ring::{KEEP_BYTES, Read, Ring, RingFrame},
-    subscribers::Subscribers,
-};

@@ -39,28 +39,6 @@ pub mod service;
 #[cfg(test)]
 mod simulation;
 
-/// Items for the other crates of this workspace. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::node::recovery::{pending_moves, relocate};
-    pub use crate::raft::relocation::MovedMember;
-    pub use crate::raft::stopped_member::{
-        LoggedDatabase, LoggedTransaction, StoppedMember, is_data_directory,
-    };
-}
-
-// Module paths of earlier releases. An item that moved out of a module that still exists, or was renamed, has a hidden
-// re-export in that module.
-#[doc(hidden)]
-pub use {engine::job_progress, indexing::indexer, node::process, replica::committed};
-
-#[doc(hidden)]
-pub mod collector {
-    pub use crate::group::CollectorState as Collector;
-}
-
-#[doc(hidden)]
-pub mod engine_db {
-    pub use crate::config::MAX_BODY_BYTES;
-    pub use crate::engine::db::DbEngine;
-}
+pub use node::recovery::{pending_moves, relocate};
+pub use raft::relocation::MovedMember;
+pub use raft::stopped_member::{LoggedDatabase, LoggedTransaction, StoppedMember, is_data_directory};

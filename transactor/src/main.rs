@@ -11,7 +11,7 @@ use annals_transport::{Settings, process};
 use clap::Parser;
 
 #[global_allocator]
-static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
+static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
 
 /// Run a transactor: a member of the Raft group that commits transactions
 #[derive(Parser)]
@@ -44,6 +44,6 @@ fn main() -> ExitCode {
     process::run(format, &level, |stop| async move {
         let config = config(&arguments)?;
         let _last_spans = traces::start(&config.tracing, "annals-transactor")?;
-        annals_transactor::node::process::run_as(&config, stop, |_| {}).await
+        annals_transactor::node::process::run(&config, stop, |_| {}).await
     })
 }

@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_store::Probe;
-use annals_transport::internal::{Conditions, Startup};
 use annals_transport::server::LocalTransactions;
 use annals_transport::{
     Audit, ConnectOptions, Handle, JwtVerifiers, Limits, Readiness, SegmentSource, Server, Tasks,
     TlsIdentity, connect,
 };
+use annals_transport::{Conditions, Startup};
 use tokio::sync::watch;
 
 use crate::config::Config;

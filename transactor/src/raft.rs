@@ -52,6 +52,3 @@ pub use status::{RaftStatus, Role};
 pub(crate) use storage_retry::run_blocking;
 pub use types::{Member, NodeId};
 pub(crate) use version::finalize_command;
-
-#[doc(hidden)]
-pub use member_check::was_removed as was_let_go;

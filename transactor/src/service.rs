@@ -18,10 +18,10 @@ use std::time::Duration;
 use annals_edn::Error;
 use annals_transactions::catalog::incarnation_of;
 use annals_transport::auth::CLUSTER_VERSION;
-use annals_transport::internal::{LocalFeed, with_local_feed};
 use annals_transport::process::memory::{RequestMemory, reserving};
 use annals_transport::server::LocalTransactions;
 use annals_transport::{Caller, Handle, Routes, TlsIdentity};
+use annals_transport::{LocalFeed, with_local_feed};
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
@@ -38,9 +38,6 @@ use crate::feed::subscribe;
 use crate::group::GroupMember;
 use crate::intake::MAX_REQUEST_BYTES;
 use crate::raft::RaftServer;
-
-#[doc(hidden)]
-pub use crate::group::ProcessInfo;
 
 /// The timeout of a request that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -25,7 +25,7 @@ use args::Arguments;
 
 #[cfg(not(feature = "system-allocator"))]
 #[global_allocator]
-static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
+static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
 
 fn main() -> ExitCode {
     let arguments = parse_arguments();

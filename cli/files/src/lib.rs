@@ -36,44 +36,10 @@ pub mod text;
 mod workbook;
 
 pub use names::slug;
+pub use plan::converter::Converter;
 pub use plan::{Choices, Plan};
 pub use reading::{Format, Quotes, Reading};
 pub use record::{Datum, Record};
 pub use schema::{Attribute, Schema, Type, Unique};
 pub use source::Source;
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::plan::converter::Converter;
-    pub use crate::spool::{Content, Spool};
-    use crate::{Reading, Source};
-
-    /// [`Source::read`] for content that need not be in memory.
-    ///
-    /// # Errors
-    /// As [`Source::read`].
-    pub fn read_source(
-        name: &std::path::Path,
-        content: Content,
-        reading: &Reading,
-    ) -> Result<Source, annals_edn::Error> {
-        Source::of_content(name, content, reading)
-    }
-
-    /// The text that [`decode`](crate::text::decode) returns, for content that need not be in memory.
-    ///
-    /// # Errors
-    /// As [`decode`](crate::text::decode).
-    pub fn decoded(
-        content: Content,
-        label: Option<&str>,
-    ) -> Result<impl std::ops::Deref<Target = str> + use<>, annals_edn::Error> {
-        crate::text::decode_content(content, label).map(|decoded| decoded.text)
-    }
-
-    /// The declarations in the file of `plan` whose attributes the database has.
-    #[must_use]
-    pub fn redeclared(plan: &crate::Plan) -> &[annals_edn::Edn] {
-        &plan.redeclared
-    }
-}
+pub use spool::{Content, Spool, Text};

@@ -66,7 +66,7 @@ pub struct Plan {
     /// the values, as text, of the file's identities that its links refer to
     own_keys: HashSet<(Keyword, String)>,
     /// the file's declarations of attributes that the database has
-    pub(crate) redeclared: Vec<Edn>,
+    pub redeclared: Vec<Edn>,
 }
 
 impl Plan {

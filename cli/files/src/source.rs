@@ -26,7 +26,7 @@ pub use crate::reading::{Format, Quotes, Reading};
 pub use crate::record::{Datum, Record};
 use crate::sheet::Sheet;
 use crate::spool::{Content, Text};
-use crate::text::{DecodedContent, decode_content};
+use crate::text::{Decoded, decode};
 use crate::{json, workbook};
 use cells::Cell;
 use lines::Lines;
@@ -54,11 +54,7 @@ impl Source {
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` for an unsupported or malformed file, and for one that can be read in two ways.
-    pub fn read(name: &Path, bytes: Vec<u8>, reading: &Reading) -> Result<Source, Error> {
-        Source::of_content(name, bytes.into(), reading)
-    }
-
-    pub(crate) fn of_content(name: &Path, bytes: Content, reading: &Reading) -> Result<Source, Error> {
+    pub fn read(name: &Path, bytes: Content, reading: &Reading) -> Result<Source, Error> {
         if let Some(sheet) = workbook::read(&bytes, reading)? {
             check_options(Format::Csv, reading)?;
             return Source::of_sheet(sheet, reading);
@@ -67,8 +63,7 @@ impl Source {
             return Err(malformed("the file is not a workbook and has no sheets").hint("omit --sheet"));
         }
         let has_mark = bytes.starts_with("\u{feff}".as_bytes());
-        let DecodedContent { mut text, encoding, guessed } =
-            decode_content(bytes, reading.encoding.as_deref())?;
+        let Decoded { mut text, encoding, guessed } = decode(bytes, reading.encoding.as_deref())?;
         remove_fence(&mut text);
         if reading.format.is_none() && is_markup(&text) {
             return Err(malformed("the file is HTML or XML, which cannot be imported").hint(

@@ -10,7 +10,7 @@ mod values;
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error};
 use calamine::{
     Data, DataRef, Dimensions, Ods, OdsError, Reader, SheetType, SheetVisible, Sheets, Xls, XlsError, Xlsb,

@@ -29,12 +29,8 @@ mod survey;
 mod value;
 
 pub use import::{Batch, Checksum, Import, Location};
+pub use import::{SpooledRows, add_checksums, survey};
+pub use mapping::differences::exceptions;
+pub use mapping::foreign_keys::{ReferenceRules, reference_rules};
 pub use mapping::{Attribute, Plan, TablePlan, counted};
 pub use options::Options;
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::import::{SpooledRows, add_checksums, survey};
-    pub use crate::mapping::differences::exceptions;
-    pub use crate::mapping::foreign_keys::{ReferenceRules, reference_rules};
-}

@@ -178,7 +178,7 @@ impl Names {
 /// `1 row`, `2 rows`.
 #[must_use]
 pub fn counted(count: u64, noun: &str) -> String {
-    annals_edn::internal::counted(count, noun)
+    annals_edn::counted(count, noun)
 }
 
 /// A SQL name as a part of an ident.

@@ -12,7 +12,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_transport::internal::fnv1a;
+use annals_transport::fnv1a;
 
 use discovery::Discovery;
 pub(crate) use discovery::Sighting;

@@ -7,7 +7,7 @@ use annals_edn::{Code, Edn, Error};
 use annals_transport::Transactions;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::error_location::FIELD;
-use annals_wire::internal::is_final;
+use annals_wire::is_final;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{MaybeApplied, v1};
 use tonic::Request;
@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(of(Code::Storage, true).code(), Code::UnknownOutcome);
         assert_eq!(of(Code::DiskFull, true).code(), Code::UnknownOutcome);
         assert_eq!(of(Code::CasFailed, true).code(), Code::UnknownOutcome);
-        let verdict = annals_wire::internal::as_final(Error::new(Code::CasFailed, ""));
+        let verdict = annals_wire::as_final(Error::new(Code::CasFailed, ""));
         assert_eq!(outcome(verdict, TxId::random(), true).code(), Code::CasFailed);
         assert_eq!(of(Code::Unauthenticated, false).code(), Code::Unauthenticated);
         assert_eq!(of(Code::Unauthenticated, true).code(), Code::UnknownOutcome);

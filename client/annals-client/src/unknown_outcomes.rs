@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use annals_edn::{Error, Kind};
 use annals_wire::from_status;
-use annals_wire::internal::unless_final;
+use annals_wire::unless_final;
 use tonic::{Response, Status};
 
 use crate::pool::is_transient;

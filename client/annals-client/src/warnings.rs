@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use annals_edn::internal::WarningCode;
-use annals_wire::internal::warning_as_error;
+use annals_edn::WarningCode;
 use annals_wire::v1;
+use annals_wire::warning_as_error;
 
 use crate::Result;
 use crate::client::Client;
@@ -123,7 +123,7 @@ pub(crate) fn of_header(header: &v1::ResultHeader) -> Vec<Warning> {
         return header.warning_details.clone();
     }
     let warning = |text: &String| WarningCode::IncomparableTypes.warning(text.as_str(), "");
-    header.warnings.iter().map(|text| annals_wire::internal::warning_to_wire(&warning(text))).collect()
+    header.warnings.iter().map(|text| annals_wire::warning_to_wire(&warning(text))).collect()
 }
 
 /// One line with all parts of a warning.

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use annals_transport::internal::fnv1a;
+use annals_transport::fnv1a;
 use annals_wire::v1;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;

@@ -5,7 +5,7 @@
 //! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values. That pair
 //! would detach a component, so one that a patch removes has [`REMOVE_COMPONENT`] as the second operation.
 
-use annals_db::internal::REMOVE_COMPONENT;
+use annals_db::REMOVE_COMPONENT;
 use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value};
 use annals_edn::{Code, Error};
 use annals_wire::db::value_to_wire;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use annals_db::REMOVE_COMPONENT;
 use annals_db::identify::{entid, keyword};
-use annals_db::internal::REMOVE_COMPONENT;
 use annals_db::{AttrId, Cardinality, Db, EntityId, Keyword};
 use annals_edn::{Edn, Node};
 use annals_wire::db::tx_data;

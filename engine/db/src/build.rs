@@ -141,8 +141,12 @@ pub fn build_with_small_leaves(
     build_within(limits, LevelPolicy::FORMAT, db, build, lineage, sink)
 }
 
-/// Implements [`crate::internal::build_replayed`].
-pub(crate) fn build_replayed(
+/// Like [`build`], for a database whose unindexed transactions were replayed from the log of `source`. Those that have
+/// lost a part to an excision there are marked in the new log too.
+///
+/// # Errors
+/// As [`build`].
+pub fn build_replayed(
     db: &Db,
     source: &Db,
     build: Build,

@@ -49,7 +49,15 @@ pub use schema::bootstrap;
 pub use transaction as log;
 
 pub use annals_edn::{Code, Error, Keyword, Kind, Symbol};
+pub use build::build_replayed;
+pub use build::bulk::{Loader, Scratch};
 pub use column::{Column, TextColumn};
+pub use database::entity_scans::{ranges_ahead, scan_entities};
+pub use database::filtered_scan::{never_retracts, scan_in_any_order, scan_log, to_the_end};
+pub use database::log_ahead::LogAhead;
+pub use database::log_scan::{LogSelection, Transactions, log_size};
+pub use database::recording::{shorten_to_page, unrecorded};
+pub use database::search::SearchScope;
 pub use database::{Actor, Db, Dense, Filter, Scan, VisibleAttribute};
 pub use datom::{Datom, DatomRef};
 pub use datoms::compact_sort::{CompactSort, IndirectSort};
@@ -59,65 +67,27 @@ pub use datoms::identity::{Incarnation, Options, Point, View};
 pub use datoms::packed_column::PackedColumn;
 pub use id::{AttrId, EntityId, Partition, T};
 pub use lineage::Lineage;
+pub use notation::intended_literal;
 pub use novelty::fold_cache::limit_column_caches;
 pub use order::Index;
 pub use range::{Batch, Columns, Direction, Key, PackedBatch, PackedProbe, Probe, Range};
+pub use scan::ranges_ahead::RangesAhead;
+pub use schema::references::reference_property;
 pub use schema::{Attribute, Cardinality, Schema, Unique};
+pub use segment::attempt::{
+    Attempts, attempt_has_missed, fetches_started, in_series, outside_attempt, overlapped,
+};
+pub use segment::attempt::{attempted, unless_missed};
+pub use segment::simulated::SimulatedRemote;
+pub use segment::succession::{Succession, leaves_of};
+pub use text::words::without_case_and_accents;
 pub use transaction::{TxBody, TxHead};
+pub use tx::REMOVE_COMPONENT;
 pub use tx::{
     Call, Computation, Context, Expansion, Fuel, Function, Functions, Guard, Limits, LogScans, NoFunctions,
     Supervisor, Update, transact,
 };
 pub use value::{Value, ValueRef, ValueType};
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::build::bulk::{Loader, Scratch};
-    pub use crate::database::entity_scans::{ranges_ahead, scan_entities};
-    pub use crate::database::filtered_scan::{never_retracts, scan_in_any_order, scan_log, to_the_end};
-    pub use crate::database::log_ahead::LogAhead;
-    pub use crate::database::log_scan::{LogSelection, Transactions, log_size};
-    pub use crate::database::recording::{shorten_to_page, unrecorded};
-    pub use crate::database::search::SearchScope;
-    pub use crate::notation::intended_literal;
-    pub use crate::scan::ranges_ahead::RangesAhead;
-    pub use crate::schema::references::reference_property;
-    pub use crate::segment::attempt::{
-        Attempts, attempt_has_missed, fetches_started, in_series, outside_attempt, overlapped,
-    };
-    pub use crate::segment::attempt::{attempted, unless_missed};
-    pub use crate::segment::simulated::SimulatedRemote;
-    pub use crate::segment::succession::{Succession, leaves_of};
-    pub use crate::text::words::without_case_and_accents;
-    pub use crate::tx::REMOVE_COMPONENT;
-
-    /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.
-    /// Those that have lost a part to an excision there are marked in the new log too.
-    ///
-    /// # Errors
-    /// As [`crate::build::build`].
-    pub fn build_replayed(
-        db: &crate::Db,
-        source: &crate::Db,
-        build: crate::segment::Build,
-        lineage: crate::Lineage,
-        sink: &mut dyn crate::build::SegmentSink,
-    ) -> crate::Result<crate::segment::Hash> {
-        crate::build::build_replayed(db, source, build, lineage, sink)
-    }
-
-    /// Whether a root has several levels of client ids, so that earlier releases cannot open it.
-    #[must_use]
-    pub fn has_id_levels(root: &crate::segment::Root) -> bool {
-        root.has_id_levels()
-    }
-
-    /// Whether a database has ever declared a checked reference, so that earlier releases cannot open it.
-    #[must_use]
-    pub fn has_checked_references(schema: &crate::Schema) -> bool {
-        schema.has_reference_properties()
-    }
-}
 
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

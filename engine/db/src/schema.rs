@@ -67,7 +67,6 @@ impl Schema {
     }
 
     /// The former idents that still resolve, in arbitrary order. O(idents).
-    #[doc(hidden)]
     pub fn former_idents(&self) -> impl Iterator<Item = (&Keyword, EntityId)> {
         self.names.former()
     }

@@ -22,21 +22,11 @@ pub mod writer;
 
 pub use dialect::Dialect;
 pub use error::{Code, Error, Kind};
+pub use float::widened;
+pub use instant::days_from_civil;
+pub use plural::counted;
 pub use reader::{Forms, is_name, read_all, read_one};
 pub use render::render;
 pub use tree::{Edn, Keyword, Node, Span, Symbol, Uuid};
+pub use warning::{WARNING, WarningCode};
 pub use writer::write;
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::float::widened;
-    pub use crate::plural::counted;
-    pub use crate::warning::{WARNING, WarningCode};
-
-    /// The inverse of [`crate::instant::civil_from_days`].
-    #[inline]
-    #[must_use]
-    pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-        crate::instant::days_from_civil(year, month, day)
-    }
-}

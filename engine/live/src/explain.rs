@@ -9,7 +9,7 @@ use annals_db::{AttrId, Db};
 use annals_edn::{Edn, Keyword, Node};
 use annals_query::Explanation;
 use annals_query::ast::FindShape;
-use annals_query::internal::has_windows;
+use annals_query::has_windows;
 
 use crate::Result;
 use crate::answer::Answer;

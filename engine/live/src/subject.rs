@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use annals_db::internal::scan_entities;
+use annals_db::scan_entities;
 use annals_db::{AttrId, Columns, CompactSort, Db, EntityId, ValueRef};
 use annals_edn::{Code, Edn, Error};
 use annals_query::ast::FindElem;
 use annals_query::functions::{Aggregate, Function};
-use annals_query::internal::with_all_rows;
+use annals_query::with_all_rows;
 use annals_query::{Argument, DatumColumn, Governor, Pattern, Prepared, Pull, QueryCtx, RowBatch, Shaper};
 
 use crate::Result;

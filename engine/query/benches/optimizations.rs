@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::{Datom, EntityId, Keyword, T, Value};
 use annals_edn::Error;
-use annals_query::internal::without_optimizations;
+use annals_query::without_optimizations;
 use annals_query::{Prepared, QueryCtx, QueryLimits};
 
 use random::Random;

@@ -7,7 +7,7 @@ mod show;
 mod words;
 
 use annals_edn::Span;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 
 use crate::plan::logical::{Call, ClauseId, LogicalPlan};
 use crate::plan::steps::{Edge, Pipeline, Plan, Step, StepKind};

@@ -29,36 +29,32 @@ pub use database_hooks::filter::filter;
 pub use database_hooks::functions::Datalog;
 pub use database_hooks::policy;
 pub use explain::{Actual, Explanation, Inner, Operator, Planned, Ran};
+#[cfg(not(target_family = "wasm"))]
+pub use functions::zones::zone_data_version;
 pub use governor::Governor;
 pub use governor::weighted_cache::{WeightedCache, limit_compiled_caches};
+pub use optimizations::{OPTIMIZATIONS, without_optimizations};
 pub use prepared::Prepared;
 pub use prepared::answer::{self, Shaper, answer};
+pub use prepared::bounded_page::bound_page;
 pub use prepared::prepared_cell::{PreparedCell, PreparedWithNote};
+pub use prepared::{annotation, query_warnings};
+pub use pull::entity::entities_until;
 pub use pull::entity::{self, Entity, Navigated, entities};
+pub use pull::run::PullBatches;
 pub use pull::{IndexPull, Pattern, Pull, index_pull, pull, pull_many, pull_many_until};
+pub use result::rows::complete::{next_rows, with_all_rows, with_limit};
 pub use result::rows::{Position, RowBatch, Rows};
 pub use run::budget::{Counters, QueryCtx, QueryLimits};
 pub use run::meter::{Clock, Spent, Timer};
 pub use run::resources::{Resources, SpillFile, SpillSpace};
 pub use syntax::ast::{self, Query};
 pub use syntax::check::{self, CheckedQuery, Given, InputShape, Role, check};
+pub use syntax::constructs::{binding_clauses, has_windows};
+pub use syntax::parse::sql::read_query;
 pub use syntax::parse::{self, parse, parse_inputs, parse_text};
 pub use values::argument::Argument;
 pub use values::datum::{self, Datum, DatumColumn};
 pub use values::identify as resolve;
-
-#[doc(hidden)]
-pub mod internal {
-    #[cfg(not(target_family = "wasm"))]
-    pub use crate::functions::zones::zone_data_version;
-    pub use crate::optimizations::{OPTIMIZATIONS, without_optimizations};
-    pub use crate::prepared::bounded_page::bound_page;
-    pub use crate::prepared::{annotation, query_warnings};
-    pub use crate::pull::entity::entities_until;
-    pub use crate::pull::run::PullBatches;
-    pub use crate::result::rows::complete::{next_rows, with_all_rows, with_limit};
-    pub use crate::syntax::constructs::{binding_clauses, has_windows};
-    pub use crate::syntax::parse::sql::read_query;
-    pub use crate::warnings::MAX_WARNINGS;
-    pub use crate::warnings::pulls::{ATTRIBUTE_ID, locate_truncation, pattern_warnings};
-}
+pub use warnings::MAX_WARNINGS;
+pub use warnings::pulls::{ATTRIBUTE_ID, locate_truncation, pattern_warnings};

@@ -21,8 +21,8 @@ use std::ops::RangeInclusive;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};
 
-use annals_db::internal::unless_missed;
 use annals_db::segment::Reads;
+use annals_db::unless_missed;
 use annals_edn::{Code, Edn, Error, Node as Form, Span};
 
 use crate::explain::{Actual, Explain, Explanation, Inner, Planned};

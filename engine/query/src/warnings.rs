@@ -13,8 +13,8 @@ mod spelling;
 use std::sync::Arc;
 
 use annals_db::{Attribute, Db};
-use annals_edn::internal::{WARNING, WarningCode};
 use annals_edn::{Edn, Error, Node, Span};
+use annals_edn::{WARNING, WarningCode};
 
 use self::comparisons::InputTest;
 use crate::functions::Function;

@@ -71,45 +71,36 @@ pub use annals_db::segment::{Hash, SegmentPort};
 pub use backend::Listed;
 pub use backend::files::permissions::{create_private_file, make_folder, make_private_folder};
 pub use backend::files::trouble;
+pub use backend::remote::is_outage;
 pub use backup::lost_files::Losses;
 pub use backup::tail::{End, Position};
+pub use cache::excision::tidy_among;
+pub use cache::fetcher::Background;
+pub use cache::warming::{HotList, SAMPLE_INTERVAL, Warmer, cache_of, carry_over};
 pub use cache::{CachedPort, Caches, DiskCache, open_root};
 pub use collect::Collected;
+pub use collect::unpublished::{
+    LOAD_BUILDS, Upload, claimed_roots, expire_uploads, last_possible_base, with_complete_root,
+};
+pub use collect::unreadable::collect_around_damage;
 pub use config::{CacheConfig, MemoryConfig};
+pub use damage::{
+    damage_error, data_loss_note, is_damage, is_loss, is_self_contained, self_contained, unavailable,
+};
 pub use listing::{Kept, Point, Unreadable};
 pub use location::{Location, directory, url_of};
+pub use ownership::{LeaderMark, OwnerFiles, RootFile};
 pub use probe::Probe;
+pub use probe::check_disk_cache;
 pub use remote_segments::RemoteSegments;
+pub use repair::{register_root, repair, serve_all};
+pub use restored::{AncestorTag, is_restored_at, restored_incarnation};
 pub use sink::Sink;
 pub use spans::trace_reads;
+pub use standalone::log::load::{base_of_load, load};
 pub use store::{Store, StoreKind, StoreOptions};
+pub use transfer::{has_all, reachable, stored_anywhere};
 pub use walk::Walk;
-
-/// Items for the other crates of this workspace. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::backend::remote::is_outage;
-    pub use crate::cache::excision::tidy_among;
-    pub use crate::cache::fetcher::Background;
-    pub use crate::cache::warming::{HotList, SAMPLE_INTERVAL, Warmer, cache_of, carry_over};
-    pub use crate::collect::unpublished::{
-        LOAD_BUILDS, Upload, claimed_roots, expire_uploads, last_possible_base, with_complete_root,
-    };
-    pub use crate::collect::unreadable::collect_around_damage;
-    pub use crate::damage::{
-        damage_error, data_loss_note, is_damage, is_loss, is_self_contained, self_contained, unavailable,
-    };
-    pub use crate::ownership::{LeaderMark, OwnerFiles, RootFile};
-    pub use crate::probe::check_disk_cache;
-    pub use crate::repair::{register_root, repair, serve_all};
-    pub use crate::restored::{AncestorTag, is_restored_at, restored_incarnation};
-    pub use crate::standalone::log::load::{base_of_load, load};
-    pub use crate::transfer::{has_all, reachable, stored_anywhere};
-}
-
-// Paths that earlier releases exported.
-#[doc(hidden)]
-pub use {backend::files, remote_segments as others, remote_segments::Others};
 
 /// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

@@ -12,10 +12,6 @@ pub type Name = [u8; 32];
 /// caller verifies them. Called on threads that may block.
 pub type RemoteSegments = dyn Fn(&[Name]) -> Result<Vec<(Name, Bytes)>> + Send + Sync;
 
-/// The name of [`RemoteSegments`] in earlier releases.
-#[doc(hidden)]
-pub type Others = RemoteSegments;
-
 pub(crate) fn fetch(
     others: &RemoteSegments,
     hashes: &[Hash],

@@ -25,8 +25,7 @@ use crate::damage::is_damage;
 use crate::fill::{Filling, fill};
 use crate::inventory;
 use crate::location::{Address, Location};
-#[doc(hidden)]
-pub use crate::location::{directory, url_of};
+use crate::location::{directory, url_of};
 use crate::remote_segments::{Name, RemoteSegments};
 use crate::sink::Sink;
 use crate::standalone::{self, Standalone};
@@ -111,11 +110,6 @@ impl Store {
     /// [`Store::new`] for [`StoreKind::Any`], with the default options.
     pub fn open(url: &str) -> Result<Store> {
         Store::new(StoreKind::Any(url), StoreOptions::default())
-    }
-
-    /// [`Store::open_with`], with the default caches.
-    pub fn open_beside(url: &str, others: Option<Arc<RemoteSegments>>) -> Result<Store> {
-        Store::open_with(url, others, &Caches::default())
     }
 
     /// [`Store::new`] for [`StoreKind::Any`].

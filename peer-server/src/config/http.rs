@@ -13,6 +13,8 @@ use serde::Deserialize;
 use super::auth::Auth;
 use crate::Result;
 
+const MAX_IDLE_SECONDS: u64 = 3600;
+
 /// Cross-origin access and caching.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -23,15 +25,16 @@ pub struct Http {
     pub cors_origin_patterns: Vec<String>,
     /// How long a cache may reuse a response whose URL fixes the database value, without validating it.
     pub cache_max_age_seconds: u32,
-    /// Whether shared caches may store responses. It has no effect without
-    /// [`cache_key_has_authorization`](super::ServerConfig::cache_key_has_authorization).
+    /// Whether shared caches may store responses. It has no effect without `cache_key_has_authorization`.
     pub cache_public: bool,
+    /// Whether all shared caches keep the responses of different credentials apart.
+    pub cache_key_has_authorization: bool,
     /// Whether the web listener also serves Datahike's routes without the prefix `/datahike`.
     pub datahike_at_root: bool,
 }
 
 /// The listener that serves only HTTP, and never asks for a client certificate.
-#[derive(Clone, Default, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Web {
     /// The listen address, `host:port`. Without one, there is no web listener.
@@ -42,6 +45,26 @@ pub struct Web {
     pub key: Option<PathBuf>,
     /// Whether plain HTTP is permitted on an address other than loopback.
     pub allow_plaintext: bool,
+    /// Whether it serves the console.
+    pub console: bool,
+    /// How long a connection that has carried a valid credential waits for a request.
+    pub idle_timeout_seconds: u64,
+    /// The same for any other connection.
+    pub anonymous_idle_timeout_seconds: u64,
+}
+
+impl Default for Web {
+    fn default() -> Web {
+        Web {
+            listen: None,
+            cert: None,
+            key: None,
+            allow_plaintext: false,
+            console: false,
+            idle_timeout_seconds: 75,
+            anonymous_idle_timeout_seconds: 5,
+        }
+    }
 }
 
 // The key may be PEM text.
@@ -52,6 +75,9 @@ impl std::fmt::Debug for Web {
             .field("cert", &self.cert.as_ref().map(shown))
             .field("key", &self.key.as_ref().map(shown))
             .field("allow_plaintext", &self.allow_plaintext)
+            .field("console", &self.console)
+            .field("idle_timeout_seconds", &self.idle_timeout_seconds)
+            .field("anonymous_idle_timeout_seconds", &self.anonymous_idle_timeout_seconds)
             .finish()
     }
 }
@@ -132,6 +158,7 @@ impl Web {
             let message = format!("{set} is set, but {key} is not");
             Err(Error::new(Code::Config, message).with("field", key).hint(hint))
         };
+        self.check_idle_timeouts()?;
         let both = "set both for TLS, or neither for plain HTTP";
         match (&self.listen, &self.cert, &self.key) {
             (_, Some(_), None) => missing("web.cert", "web.key", both),
@@ -139,12 +166,27 @@ impl Web {
             (None, Some(_), _) => {
                 missing("web.cert", "web.listen", "set it to an address such as 0.0.0.0:7090")
             }
+            (None, ..) if self.console => {
+                missing("web.console", "web.listen", "set it to an address such as 127.0.0.1:7090")
+            }
             (None, ..) => Ok(()),
             (Some(listen), ..) => match listen.parse::<SocketAddr>() {
                 Ok(address) => self.check_listener(address, auth),
                 Err(_) => check_address(listen),
             },
         }
+    }
+
+    fn check_idle_timeouts(&self) -> Result<()> {
+        let idle = self.idle_timeout_seconds;
+        let (key, maximum) = if !(1..=MAX_IDLE_SECONDS).contains(&idle) {
+            ("web.idle_timeout_seconds", MAX_IDLE_SECONDS.to_string())
+        } else if !(1..=idle).contains(&self.anonymous_idle_timeout_seconds) {
+            ("web.anonymous_idle_timeout_seconds", format!("web.idle_timeout_seconds, which is {idle}"))
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(Code::Config, format!("{key} must be between 1 and {maximum}")).with("field", key))
     }
 
     /// Rejects plain HTTP and disabled authentication if other hosts can reach `address`, unless they are allowed.

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
 use annals_peer::feed::Group;
-use annals_peer::internal::request_outage;
+use annals_peer::request_outage;
 use annals_wire::error::RECONNECT;
 use tokio::sync::watch;
 

@@ -54,15 +54,6 @@ pub(crate) async fn parse_body<T: Send + 'static>(
     process(body, parse).await?
 }
 
-/// Reads the body and passes it to `parse` without reserving memory. Kept for programs of earlier releases.
-#[doc(hidden)]
-pub async fn parsed<T: Send + 'static>(
-    exchange: &mut Exchange,
-    parse: impl FnOnce(Bytes) -> Result<T> + Send + 'static,
-) -> Result<T> {
-    process(exchange.body(BODY_BYTES).await?, parse).await?
-}
-
 /// Runs `work` on another thread if the body is large. The thread continues if the client disconnects.
 async fn process<T: Send + 'static>(
     body: Bytes,

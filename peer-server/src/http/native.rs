@@ -29,7 +29,7 @@ use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, StatusCode};
 
 pub use self::live::Live;
-use self::operations::{ACCESS_TOKEN, Action, DOCUMENT_PATH, HTML, Inspection, JSON, PAGE_PATH};
+use self::operations::{ACCESS_TOKEN, Action, DOCUMENT_PATH, HTML, JSON, PAGE_PATH};
 use self::request::routing::{self, Target};
 use self::response::problem;
 use super::buffering::whole;
@@ -51,9 +51,6 @@ impl Native {
 
     async fn dispatch(&self, exchange: Exchange) -> Result<Response> {
         let (shared, target) = (&self.shared, Target::of(exchange.head())?);
-        if let Some(inspection) = Inspection::of(target.operation) {
-            return inspection::serve(&shared.api, exchange, target, inspection).await;
-        }
         match target.operation.action {
             Action::Read(read) => reads::serve(shared, exchange, target, read).await,
             Action::Transact => transactions::transact(&shared.api, exchange, target).await,
@@ -65,6 +62,7 @@ impl Native {
             Action::Create => catalog::create(&shared.api, exchange, target).await,
             Action::Delete => catalog::delete(&shared.api, exchange, target).await,
             Action::WhoAmI => catalog::who_am_i(&shared.api, exchange, target).await,
+            Action::Inspect(subject) => inspection::serve(&shared.api, exchange, target, subject).await,
             Action::Index => index(exchange.head()),
             Action::Document => Ok(whole(JSON, openapi::document().to_vec())),
             Action::Page => Ok(swagger_ui::page("Annals", DOCUMENT_PATH, PAGE_PATH)),
@@ -77,7 +75,7 @@ impl Native {
 
 impl FrontEnd for Native {
     fn routes(&self) -> Vec<&'static Route> {
-        operations::all().map(|operation| &operation.route).collect()
+        operations::OPERATIONS.iter().map(|operation| &operation.route).collect()
     }
 
     fn route(&self, head: &Head) -> Option<Result<&'static Route>> {

@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use annals_edn::Error;
 use annals_peer::db::AttrId;
-use annals_peer::query::internal::ATTRIBUTE_ID;
+use annals_peer::query::ATTRIBUTE_ID;
 
 /// What a job has observed. Its size is bounded by the number of attributes.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use annals_peer::internal::Observations;
-use annals_transport::internal::Balancing;
+use annals_peer::Observations;
+use annals_transport::Balancing;
 use annals_transport::{Readiness, machine_name};
 use annals_wire::v1;
 use tokio::sync::watch;

@@ -12,7 +12,7 @@ use annals_transport::telemetry::secrets::shown;
 use annals_transport::{JwtVerifiers, Tasks};
 
 use crate::Result;
-use crate::config::{ServerConfig, parse_pair_at};
+use crate::config::{Config, parse_pair_at};
 
 /// How often the file of pairs is read. A change takes effect after two equal readings.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(200);
@@ -52,17 +52,17 @@ type Reading = Result<Vec<u8>, ErrorKind>;
 
 impl Credentials {
     /// Reads the credentials that the configuration names.
-    pub(super) fn load(ServerConfig { core: config, jwt, .. }: &ServerConfig) -> Result<Credentials> {
+    pub(super) fn load(config: &Config) -> Result<Credentials> {
         let access = AccessControl::new(Duration::from_millis(config.auth.stale_after_ms));
         let (fixed, databases) = (config.auth.parsed_pairs()?, config.served_databases());
         let admins = config.auth.parsed_admin_pairs()?;
-        access.set_pairs_with_admins(fixed.clone(), admins.clone(), databases.clone());
+        access.set_pairs(fixed.clone(), admins.clone(), databases.clone());
         let file = config.auth.pairs_file.clone();
         let file = file.map(|path| PairsFile { applied: read(&path), path, fixed, admins, databases });
         if let Some(file) = &file {
             file.install(&access, parse(&file.path, &file.applied)?.into_iter().collect::<Result<_>>()?);
         }
-        let verifiers = JwtVerifiers::new(jwt)?;
+        let verifiers = JwtVerifiers::new(&config.jwt)?;
         verifiers.install(&access);
         if config.auth.disabled {
             access.allow_anonymous();
@@ -139,7 +139,7 @@ impl PairsFile {
 
     fn install(&self, access: &AccessControl, pairs: Pairs) {
         let pairs = self.fixed.iter().cloned().chain(pairs).collect();
-        access.set_pairs_with_admins(pairs, self.admins.clone(), self.databases.clone());
+        access.set_pairs(pairs, self.admins.clone(), self.databases.clone());
     }
 }
 

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_peer::internal::Observations;
-use annals_transport::internal::{CERTIFICATE, Condition, Conditions, ProgressWatch, reaches_another_host};
+use annals_peer::Observations;
 use annals_transport::{Backoff, Readiness, State};
+use annals_transport::{CERTIFICATE, Condition, Conditions, ProgressWatch, reaches_another_host};
 use annals_wire::v1;
 use futures_util::future::join_all;
 use tokio::sync::watch;

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_transport::Server;
 use annals_transport::front_end::FrontEnds;
@@ -9,7 +10,7 @@ use annals_transport::tls::WebTls;
 
 use crate::Result;
 use crate::api::Api;
-use crate::config::{Auth, Http, ServerConfig};
+use crate::config::{Auth, Config, Http};
 
 /// The settings of the front ends, and the bound web listener. By default, there is no such listener.
 #[derive(Default)]
@@ -24,10 +25,9 @@ pub(super) struct Web {
 
 impl Web {
     /// Adds the web listener to `server`, if the configuration has one.
-    pub(super) fn bind(server: Server, complete: &ServerConfig) -> Result<(Server, Web)> {
-        let config = &complete.core;
+    pub(super) fn bind(server: Server, config: &Config) -> Result<(Server, Web)> {
         let (mut http, auth) = (config.http.clone(), config.auth.clone());
-        if http.cache_public && !complete.cache_key_has_authorization {
+        if http.cache_public && !http.cache_key_has_authorization {
             tracing::warn!(
                 "http.cache_public has no effect: set http.cache_key_has_authorization once every shared cache has the \
                  headers Authorization and Token in its cache key"
@@ -38,7 +38,7 @@ impl Web {
             http,
             auth,
             #[cfg(feature = "http")]
-            has_console: complete.web_console,
+            has_console: config.web.console,
             address: None,
             tls: config.web.tls()?,
         };
@@ -46,8 +46,10 @@ impl Web {
         let (server, address) =
             server.with_web(listen, web.tls.clone()).map_err(|error| error.with("field", "web.listen"))?;
         config.web.check_listener(address, &config.auth)?;
-        let server =
-            server.with_web_idle_timeouts(complete.web_anonymous_idle_timeout, complete.web_idle_timeout);
+        let server = server.with_web_idle_timeouts(
+            Duration::from_secs(config.web.anonymous_idle_timeout_seconds),
+            Duration::from_secs(config.web.idle_timeout_seconds),
+        );
         Ok((server, Web { address: Some(address), ..web }))
     }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use annals_db::Incarnation;
 use annals_db::segment::{Directories, Fetch, FetchHint, Hash, Segment, SegmentPort};
 use annals_edn::{Code, Error};
-use annals_store::internal::{damage_error, is_damage};
+use annals_store::{damage_error, is_damage};
 
 use super::Databases;
 use super::catalog::Entry;

@@ -8,19 +8,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use annals_db::internal::LogScans;
+use annals_db::LogScans;
 use annals_db::{Db, Incarnation, Limits, Lineage, TxBody};
 use annals_edn::{Code, Error, Kind};
 use annals_query::Datalog;
 use annals_query::policy::Policies;
 use annals_store::standalone::Head;
 use annals_transactions::errors::not_applied;
-use annals_transactions::internal::{HeldWarnings, Lookahead, Queued, fence_for, fetch_ahead};
 use annals_transactions::{
     Author, Evaluated, Evaluation, Evaluator, Receipt, Request, RequestChain, catching_panics, report,
 };
+use annals_transactions::{HeldWarnings, Lookahead, Queued, fence_for, fetch_ahead};
+use annals_wire::as_final;
 use annals_wire::db::not_found;
-use annals_wire::internal::as_final;
 use annals_wire::sizes::fitted;
 use annals_wire::v1;
 use tokio::sync::oneshot;

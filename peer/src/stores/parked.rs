@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use annals_db::Db;
-use annals_db::internal::LogScans;
+use annals_db::LogScans;
 use annals_transactions::catching_panics;
 
 use super::group::Pending;

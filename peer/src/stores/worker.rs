@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use annals_db::internal::LogScans;
+use annals_db::LogScans;
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error, Kind};
-use annals_store::internal::is_outage;
+use annals_store::is_outage;
 use annals_store::standalone::{Appended, Log, WARNINGS};
 use annals_transactions::errors::unknown_outcome;
 use annals_transactions::{awaits_index, catching_panics};

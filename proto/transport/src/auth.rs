@@ -8,7 +8,6 @@
 //!
 //! Nothing here reads a database: a [`RowPolicy`] is only data, which the query engine evaluates.
 
-pub mod access;
 mod caller;
 mod changes;
 mod claims;

@@ -3,12 +3,10 @@
 //! Without the feature `jwt`, only the configuration remains, and it rejects every issuer.
 
 mod config;
-mod issuers;
 #[cfg(feature = "jwt")]
 mod verifier;
 
 pub use config::JwtConfig;
-pub use issuers::JwtIssuers;
 #[cfg(feature = "jwt")]
 pub use verifier::JwtVerifier;
 pub use verifier::JwtVerifiers;
@@ -17,7 +15,7 @@ pub use verifier::JwtVerifiers;
 mod verifier {
     use annals_edn::Error;
 
-    use super::JwtIssuers;
+    use super::JwtConfig;
     use crate::auth::AccessControl;
     use crate::process::tasks::Tasks;
 
@@ -26,7 +24,7 @@ mod verifier {
 
     impl JwtVerifiers {
         /// Checks that `config` has no issuer.
-        pub fn new(config: &JwtIssuers) -> Result<Self, Error> {
+        pub fn new(config: &JwtConfig) -> Result<Self, Error> {
             config.check().map(Self)
         }
 

@@ -27,7 +27,6 @@
 pub mod audit;
 pub mod auth;
 pub mod client;
-mod compat;
 pub mod context;
 mod crypto;
 #[cfg(feature = "listener")]
@@ -43,23 +42,46 @@ pub mod tls;
 #[cfg(feature = "listener")]
 pub use audit::{Audit, AuditConfig};
 pub use auth::identity::{Identity, Principal, Role};
+pub use auth::token_key::fingerprints;
 pub use auth::{AccessControl, Caller, Scope};
+pub use client::balancing::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER, fnv1a};
+#[cfg(feature = "listener")]
+pub use client::connect::reaches_another_host;
 pub use client::connect::{ConnectOptions, connect};
+pub use client::local_feed::{FeedItems, FeedRequests, LocalFeed};
+#[cfg(feature = "listener")]
+pub use client::padding::Padding;
 pub use client::segments::SegmentSource;
+#[cfg(feature = "listener")]
+pub use client::segments::{abandon_fetches_if, has_reached_majority};
 pub use client::{Backoff, Connections, Transactions};
-#[doc(hidden)]
-pub use compat::*;
 pub use context::{RequestContext, RequestId, TraceParent};
+pub use crypto::crypto_provider;
 #[cfg(feature = "jwt")]
 pub use jwt::JwtVerifier;
 #[cfg(feature = "listener")]
-pub use jwt::{JwtConfig, JwtIssuers, JwtVerifiers};
+pub use jwt::{JwtConfig, JwtVerifiers};
 #[cfg(any(feature = "ca", feature = "listener"))]
 pub use process::host::machine_name;
+#[cfg(all(feature = "listener", feature = "allocator"))]
+pub use process::memory::allocator::Allocator;
+#[cfg(feature = "listener")]
+pub use process::memory::purging::{purge_immediately, release_thread_pages};
+#[cfg(feature = "listener")]
+pub use process::progress::{Operation, ProgressWatch, Stall};
+pub use process::repoll::OnWake;
 pub use process::settings::Settings;
 pub use process::tasks::Tasks;
 #[cfg(feature = "listener")]
+pub use server::health::balancing::Balancing;
+#[cfg(feature = "listener")]
+pub use server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions};
+#[cfg(feature = "listener")]
 pub use server::health::{Readiness, State};
+#[cfg(feature = "listener")]
+pub use server::local::{local_feed_of, with_local_feed};
+#[cfg(feature = "listener")]
+pub use server::startup::Startup;
 #[cfg(feature = "listener")]
 pub use server::{Backlog, BufferedRequests, Deadline, Handle, Limits, RemoteAddr, Server, timed};
 pub use telemetry::metrics::Metrics;
@@ -68,33 +90,10 @@ pub use telemetry::traces::TracingConfig;
 pub use telemetry::writer::NonBlockingWriter;
 #[cfg(feature = "ca")]
 pub use tls::authority::Authority;
+#[cfg(feature = "listener")]
+pub use tls::ca_expiry::remaining_ca_validity;
 pub use tls::{TlsFiles, TlsIdentity};
 pub use tokio_util::sync::CancellationToken;
 #[cfg(feature = "listener")]
 pub use tonic::service::Routes;
 pub use tonic::transport::Channel;
-
-/// For the other crates of this workspace. Not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::auth::token_key::fingerprints;
-    pub use crate::client::balancing::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER, fnv1a};
-    pub use crate::client::local_feed::{FeedItems, FeedRequests, LocalFeed};
-    pub use crate::crypto::crypto_provider;
-    #[cfg(all(feature = "listener", feature = "allocator"))]
-    pub use crate::process::memory::allocator::Allocator;
-    pub use crate::process::repoll::OnWake;
-    #[cfg(feature = "listener")]
-    pub use crate::{
-        client::connect::reaches_another_host,
-        client::padding::Padding,
-        client::segments::{abandon_fetches_if, has_reached_majority},
-        process::memory::purging::{purge_immediately, release_thread_pages},
-        process::progress::{Operation, ProgressWatch, Stall},
-        server::health::balancing::Balancing,
-        server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions},
-        server::local::{local_feed_of, with_local_feed},
-        server::startup::Startup,
-        tls::ca_expiry::remaining_ca_validity,
-    };
-}

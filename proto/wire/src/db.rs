@@ -8,15 +8,12 @@ pub(crate) mod datoms;
 pub(crate) mod encoded_forms;
 mod input;
 mod limits;
-mod numbers;
 mod untyped;
 
 pub use column::{column_from_wire, column_in_format, column_to_wire};
 pub use datoms::{DatomChunk, datoms_of};
 pub use input::{components, entity, rows, tx_data};
 pub use limits::{limits_from_wire, limits_to_wire};
-#[doc(hidden)]
-pub use numbers::{Numbers, listed};
 pub use untyped::Untyped;
 
 use std::sync::Arc;

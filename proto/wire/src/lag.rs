@@ -6,7 +6,6 @@ use crate::v1;
 
 /// A key by which the best of several transactors' responses is the greatest. A member without data knows no leader, a
 /// deposed leader has an older term, and only a leader knows the lag of the other members.
-#[doc(hidden)]
 #[must_use]
 pub fn knowledge(status: &v1::StatusResponse) -> impl Ord + use<> {
     let known = status.members.iter().filter(|member| member.log_lag.is_some()).count();

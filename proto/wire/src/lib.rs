@@ -28,36 +28,18 @@ pub mod v1;
 pub mod value;
 mod warning;
 
+#[cfg(feature = "db")]
+pub use db::{datoms::datoms_with_idents, encoded_forms::decode_tx_data};
+pub use encode::{Encode, encode_values};
 pub use error::{decode_error, encode_error};
 #[cfg(feature = "grpc")]
 pub use error::{from_status, is_broken, may_have_acted, to_status};
 pub use lag::fill_lag;
 #[cfg(feature = "grpc")]
 pub use maybe_applied::MaybeApplied;
+pub use outcome::{as_final, in_doubt, is_final, is_undecided, unless_final};
 pub use prost::Message;
 pub use rows::{Cell, Rows};
 pub use services::{method_names, service_names};
-
-#[doc(hidden)]
-pub mod internal {
-    #[cfg(feature = "db")]
-    pub use crate::db::{datoms::datoms_with_idents, encoded_forms::decode_tx_data};
-    pub use crate::encode::{Encode, encode_values};
-    pub use crate::outcome::{as_final, in_doubt, is_final, is_undecided, unless_final};
-    pub use crate::value::vector::{convert_vectors, vector};
-    pub use crate::warning::{warning_as_error, warning_to_wire};
-}
-
-// Names from earlier releases.
-#[doc(hidden)]
-pub use error_location as place;
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub use maybe_applied::MaybeApplied as Doubt;
-
-/// The former name of [`maybe_applied`].
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub mod doubt {
-    pub use crate::Doubt;
-}
+pub use value::vector::{convert_vectors, vector};
+pub use warning::{warning_as_error, warning_to_wire};

@@ -13,8 +13,8 @@ pub(crate) mod vector;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use annals_edn::internal::widened;
 use annals_edn::reader::number;
+use annals_edn::widened;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, is_name, read_one};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,6 +1,6 @@
 //! Converts warnings between their message and the `STRICT_WARNING` error that represents them in Rust.
 
-use annals_edn::internal::WARNING;
+use annals_edn::WARNING;
 use annals_edn::{Code, Error};
 
 use crate::{error_location, v1};

@@ -34,7 +34,6 @@ pub use tags::{attribute_value, entity, input, transaction_form, value};
 pub(crate) use writer::{Bare, SAFE_INTEGERS, write_bare};
 pub use writer::{Style, to_string, write, write_cell, write_long, write_string};
 // For annals-files, which builds its records from the tokens. These are not a stable interface.
-#[doc(hidden)]
 pub use {
     crate::syntax::{Open, Token, Tokens},
     scanner::Scanner,

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use annals_edn::internal::widened;
 use annals_edn::reader::{DEPTH_LIMIT, TEXT_LIMIT_BYTES};
+use annals_edn::widened;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Span, Symbol, instant, is_name, read_one, reader};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use annals_edn::internal::widened;
+use annals_edn::widened;
 use annals_edn::{Code, Edn, Error, Node};
 use annals_wire::v1::value::Kind;
 use annals_wire::{Cell, v1, value};

@@ -15,14 +15,10 @@ pub mod types;
 mod warnings;
 
 pub use changes::{change, chunk};
+pub use header::prepared_header;
 pub use statement::Statement;
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::header::prepared_header;
-    pub use crate::statement::{statement_observations, statement_warnings};
-    pub use crate::warnings::{locate_observed, reported};
-}
+pub use statement::{statement_observations, statement_warnings};
+pub use warnings::{locate_observed, reported};
 
 /// The maximum size of a read request.
 pub const QUERY_BYTES: usize = 1 << 20;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use annals_db::identify::entid;
 use annals_db::{Db, EntityId};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_query::ast::{Binding, Input, Query};
-use annals_query::internal::read_query;
+use annals_query::read_query;
 use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;

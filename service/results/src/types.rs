@@ -7,8 +7,8 @@ mod uses;
 use annals_db::{Db, ValueType};
 use annals_query::ast::{Clause, FindElem, Input, Pattern, Term, VarId};
 use annals_query::functions::Aggregate;
-use annals_query::internal::{annotation, binding_clauses};
 use annals_query::{Argument, CheckedQuery, Prepared};
+use annals_query::{annotation, binding_clauses};
 pub(crate) use inputs::{KnownUsages, convert};
 
 use crate::Result;

@@ -1,10 +1,10 @@
 //! Locates the warnings of the engine in their request, and omits those that a comment in it ignores.
 
-use annals_edn::internal::WARNING;
+use annals_edn::WARNING;
 use annals_edn::{Edn, Error, Span, read_one};
-use annals_query::internal::{MAX_WARNINGS, locate_truncation};
-use annals_wire::internal::warning_to_wire;
+use annals_query::{MAX_WARNINGS, locate_truncation};
 use annals_wire::v1;
+use annals_wire::warning_to_wire;
 
 use crate::texts::Texts;
 

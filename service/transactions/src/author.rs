@@ -113,7 +113,6 @@ impl Author {
     }
 
     /// An access key with this principal id and policy, for tests.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
         let actor = Actor::new(principal.into(), Arc::default());

@@ -4,17 +4,17 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use annals_db::internal::{attempt_has_missed, outside_attempt};
 use annals_db::schema::built_in::attr;
 use annals_db::{
     Attribute, Context, Db, EntityId, Functions, Limits, LogScans, Supervisor, T, TxBody, transact,
 };
+use annals_db::{attempt_has_missed, outside_attempt};
 use annals_edn::{Code, Edn, Error, Span};
 use annals_query::policy::Policies;
 use annals_wire::error_location::in_field;
-use annals_wire::internal::{decode_tx_data, warning_to_wire};
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
+use annals_wire::{decode_tx_data, warning_to_wire};
 use bytes::Bytes;
 
 use crate::author::Author;

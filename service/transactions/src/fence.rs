@@ -6,7 +6,7 @@
 
 use annals_db::Db;
 use annals_edn::{Code, Error};
-use annals_wire::internal::{as_final, is_undecided};
+use annals_wire::{as_final, is_undecided};
 use bytes::Bytes;
 
 use crate::author::Author;

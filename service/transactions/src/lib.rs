@@ -24,17 +24,13 @@ pub mod stream;
 mod warnings;
 
 pub use author::Author;
+pub use author::possible_ids;
 pub use chain::RequestChain;
 pub use evaluate::{Evaluated, Evaluation, Evaluator, MAX_BODY_BYTES, awaits_index, catching_panics};
+pub use fence::{fence_for, is_fence, is_resending, resending};
+pub use lookahead::{Lookahead, Queued, fetch_ahead};
+pub use read_token::with_read_token;
 pub use report::{CommittedRequest, Receipt, report};
 pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::author::possible_ids;
-    pub use crate::fence::{fence_for, is_fence, is_resending, resending};
-    pub use crate::lookahead::{Lookahead, Queued, fetch_ahead};
-    pub use crate::read_token::with_read_token;
-    pub use crate::serializable::token::note_truncated;
-    pub use crate::warnings::{HeldWarnings, function_warnings};
-}
+pub use serializable::token::note_truncated;
+pub use warnings::{HeldWarnings, function_warnings};

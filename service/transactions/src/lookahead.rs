@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_db::internal::{Attempts, LogScans, Supervisor, overlapped};
+use annals_db::{Attempts, LogScans, Supervisor, overlapped};
 use annals_edn::Error;
 
 use crate::author::Author;

@@ -7,8 +7,8 @@ use annals_db::{Db, EntityId, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_wire::db::incarnation_to_wire;
-use annals_wire::internal::{as_final, datoms_with_idents};
 use annals_wire::v1;
+use annals_wire::{as_final, datoms_with_idents};
 use bytes::Bytes;
 
 use crate::author::Author;

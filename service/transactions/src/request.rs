@@ -1,8 +1,8 @@
 //! A transaction as a client sent it: its id and its unparsed data.
 
 use annals_edn::{Code, Error};
+use annals_wire::encode_values;
 use annals_wire::footprint::{MessageType, edn_bytes};
-use annals_wire::internal::encode_values;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
 use bytes::Bytes;

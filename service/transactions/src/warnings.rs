@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use annals_edn::Error;
-use annals_edn::internal::WarningCode;
-use annals_query::internal::MAX_WARNINGS;
+use annals_edn::WarningCode;
+use annals_query::MAX_WARNINGS;
 use annals_wire::v1;
 
 use crate::author::Author;

@@ -53,7 +53,7 @@ use report::Report;
 use workload::Setup;
 
 #[global_allocator]
-static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
+static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
 
 /// Figures of Annals, and data to try it with.
 #[derive(Parser)]

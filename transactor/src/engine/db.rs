@@ -14,15 +14,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use annals_db::internal::has_checked_references;
 use annals_db::segment::{Base, Hash};
 use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
-use annals_store::internal::{cache_of, carry_over, tidy_among};
 use annals_store::{Probe, RemoteSegments, Store};
-use annals_transactions::internal::HeldWarnings;
+use annals_store::{cache_of, carry_over, tidy_among};
+use annals_transactions::HeldWarnings;
 use annals_transactions::{Evaluated, Evaluation, Evaluator};
 use annals_transport::SegmentSource;
 use annals_transport::process::memory::{self, Reservation};
@@ -159,7 +158,7 @@ impl DbEngine {
 
     /// Rejects a schema that a member of an earlier release could not read.
     fn check_supported(&self, schema: &annals_db::Schema) -> Result<(), Error> {
-        if self.cluster_version.load(Relaxed) >= REFERENCES_VERSION || !has_checked_references(schema) {
+        if self.cluster_version.load(Relaxed) >= REFERENCES_VERSION || !schema.has_reference_properties() {
             return Ok(());
         }
         let message = format!("checked references need cluster version {REFERENCES_VERSION}");

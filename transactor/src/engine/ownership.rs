@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use annals_store::internal::LeaderMark;
+use annals_store::LeaderMark;
 use tokio::time::Instant;
 
 use crate::machine::RootHash;

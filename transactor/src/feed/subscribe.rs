@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::internal::{FeedItems, FeedRequests, OnWake};
+use annals_transport::{FeedItems, FeedRequests, OnWake};
 use annals_wire::db::{incarnation_from_wire, limits_to_wire};
 use annals_wire::feed::FeedItem;
 use annals_wire::v1::subscribe_request::Request as Ask;

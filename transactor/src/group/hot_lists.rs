@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use annals_store::internal::HotList;
+use annals_store::HotList;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
-use annals_store::internal::HotList;
+use annals_store::HotList;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use annals_wire::v1::admin_service_client::AdminServiceClient;

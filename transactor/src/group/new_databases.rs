@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_store::internal::is_self_contained;
+use annals_store::is_self_contained;
 use annals_transport::Caller;
 use annals_transport::auth::identity::Role;
 use annals_transport::auth::widening::{ANY_DATABASE, Lift, MAX_HINTED_GRANTS, Origin, lifted_by_copy};

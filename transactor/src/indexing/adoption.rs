@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Error;
-use annals_store::internal::is_loss;
+use annals_store::is_loss;
 use annals_store::parallel::for_each;
-use annals_transport::internal::has_reached_majority;
+use annals_transport::has_reached_majority;
 
 use crate::engine::Engine;
 use crate::group::{GroupMember, Parts, blocking};

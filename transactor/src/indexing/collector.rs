@@ -16,7 +16,7 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
-use annals_store::internal::{self, is_damage};
+use annals_store::is_damage;
 use annals_store::{Collected, Store, Walk};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
@@ -132,15 +132,15 @@ async fn release_abandoned<E: Engine>(group: &GroupMember<E>) {
     let (state, mut overtaken) = (&group.parts().collector, Vec::new());
     let deleted: HashSet<Incarnation> =
         state.databases.lock().await.extract_if(|known| group.committed().get(*known).is_none()).collect();
-    for root in group.store().backing_store().map(internal::claimed_roots).unwrap_or_default() {
+    for root in group.store().backing_store().map(annals_store::claimed_roots).unwrap_or_default() {
         if state.is_tracked(&root.0).await {
             continue;
         }
         let store = group.store().clone();
         let base = move || {
-            Ok(store
-                .backing_store()
-                .and_then(|store| Some((internal::last_possible_base(store, root)?, is_load(store, root)))))
+            Ok(store.backing_store().and_then(|store| {
+                Some((annals_store::last_possible_base(store, root)?, is_load(store, root)))
+            }))
         };
         let Ok(Some(((incarnation, base_t), is_load))) = blocking(group, base).await else { continue };
         let latest = group.committed().get(incarnation).and_then(|slot| slot.root());
@@ -165,7 +165,7 @@ async fn release_abandoned<E: Engine>(group: &GroupMember<E>) {
 /// Whether `root` is that of a bulk load. Unlike that of a restore, it cannot create its database.
 fn is_load(store: &Store, root: Hash) -> bool {
     let segment = store.port().get(&[root]).ok().and_then(|mut found| found.pop());
-    matches!(segment.as_deref(), Some(Segment::Root(build, _)) if build.raft_index >= internal::LOAD_BUILDS)
+    matches!(segment.as_deref(), Some(Segment::Root(build, _)) if build.raft_index >= annals_store::LOAD_BUILDS)
 }
 
 /// Sends the leases of this member's subscribers to every member, several times per retention period.
@@ -196,7 +196,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
         let leads = group.parts().raft.leadership().borrow().is_some();
         // Every root is recorded before it is retired.
         has_changed |= refresh(group).await.1;
-        has_changed |= store.backing_store().is_some_and(internal::expire_uploads);
+        has_changed |= store.backing_store().is_some_and(annals_store::expire_uploads);
         // A new leader knows the cluster's identity and databases once it has applied its own epoch.
         if let Ok(term) = ownership::serving_term(group)
             && term_of_deletions != Some(term)

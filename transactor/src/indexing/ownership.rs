@@ -13,8 +13,8 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_store::Hash;
-use annals_store::internal::{LeaderMark, OwnerFiles, RootFile, is_damage};
-use annals_transport::internal::Condition;
+use annals_store::{LeaderMark, OwnerFiles, RootFile, is_damage};
+use annals_transport::Condition;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ancestors;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_store::internal::{data_loss_note, is_damage};
 use annals_store::parallel::for_each;
+use annals_store::{data_loss_note, is_damage};
 use annals_transport::Readiness;
 use bytes::Bytes;
 use futures_util::future::join_all;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
-use annals_store::internal::is_self_contained;
+use annals_store::is_self_contained;
 use annals_wire::db::not_found;
 
 use super::adoption::adopt;

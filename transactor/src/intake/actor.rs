@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use annals_db::internal::LogScans;
+use annals_db::LogScans;
 use annals_edn::Error;
-use annals_transactions::internal::Lookahead;
+use annals_transactions::Lookahead;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use annals_db::Db;
-use annals_db::internal::LogScans;
+use annals_db::LogScans;
 use annals_transactions::catching_panics;
 
 use super::Shared;

@@ -13,13 +13,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use annals_db::Incarnation;
-use annals_db::internal::attempt_has_missed;
+use annals_db::attempt_has_missed;
 use annals_edn::{Code, Error};
 use annals_transactions::errors::{reused, unknown_outcome};
-use annals_transactions::internal::{is_resending, possible_ids};
+use annals_transactions::{is_resending, possible_ids};
 use annals_transport::RequestId;
 use annals_wire::error::CANCELLED_BY;
-use annals_wire::internal::{is_final, is_undecided};
+use annals_wire::{is_final, is_undecided};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! The spans of a transaction in the writer: `queue`, `evaluate` and `raft commit`.
 
-use annals_db::internal::attempt_has_missed;
+use annals_db::attempt_has_missed;
 use annals_transport::{RequestContext, child_span};
 use tracing::Span;
 use tracing::field::Empty;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use annals_edn::Error;
 use annals_transactions::catching_panics;
 use annals_transactions::errors::not_applied;
-use annals_transactions::internal::{Lookahead, Queued, fence_for, fetch_ahead, is_fence};
+use annals_transactions::{Lookahead, Queued, fence_for, fetch_ahead, is_fence};
+use annals_wire::as_final;
 use annals_wire::db::not_found;
-use annals_wire::internal::as_final;
 use tokio::time::Instant;
 
 use super::actor::{Actor, DeferredRefusal, EvaluatorState, Speculation, Work};

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use annals_db::Incarnation;
-use annals_store::internal::is_self_contained;
+use annals_store::is_self_contained;
 use annals_transport::auth::widening::ANY_DATABASE;
 use bytes::Bytes;
 

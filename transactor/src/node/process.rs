@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Error;
-use annals_store::internal::is_outage;
-use annals_transport::internal::purge_immediately;
+use annals_store::is_outage;
 use annals_transport::machine_name;
 use annals_transport::process::memory::choose_page_size;
+use annals_transport::purge_immediately;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
@@ -21,24 +21,12 @@ use crate::raft::{has_identity, set_aside, was_removed};
 /// A request to stop interrupts a startup that takes longer than this, for example because it waits for its store.
 const USUAL_STARTUP: Duration = Duration::from_secs(2);
 
-/// Runs a transactor with the configuration file `config`; see [`run_as`].
-///
-/// # Errors
-/// Errors of [`Config::read`] and [`run_as`].
-pub async fn run(
-    config: &Path,
-    stop: impl Future<Output = ()>,
-    ready: impl FnOnce(SocketAddr),
-) -> Result<(), Error> {
-    run_as(&Config::read(config)?, stop, ready).await
-}
-
 /// Runs a transactor until `stop` resolves. Calls `ready` with the listening address once the member accepts writes or
 /// follows a leader. Settings that depend on the host name are resolved first.
 ///
 /// # Errors
 /// Errors of [`Config::of_host`] and [`Node::start`]; a fatal error before `stop` resolved.
-pub async fn run_as(
+pub async fn run(
     config: &Config,
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(SocketAddr),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_store::internal::{HotList, SAMPLE_INTERVAL, Warmer, cache_of};
+use annals_store::{HotList, SAMPLE_INTERVAL, Warmer, cache_of};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

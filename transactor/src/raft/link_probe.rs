@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_transport::internal::Padding;
+use annals_transport::Padding;
 use annals_wire::v1;
 use annals_wire::v1::raft_service_client::RaftServiceClient;
 use futures_util::future::{join_all, pending};

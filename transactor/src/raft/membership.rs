@@ -68,15 +68,6 @@ impl RaftHandle {
         confirmed.iter().filter(|(id, _)| **id != self.node_id()).map(follower).collect()
     }
 
-    /// Adds a learner and waits until it has caught up.
-    ///
-    /// # Errors
-    /// This member is not the leader.
-    pub async fn add_learner(&self, id: NodeId, member: Member) -> Result<(), Error> {
-        self.introduce(id, member).await?;
-        self.caught_up(id, Duration::MAX).await
-    }
-
     /// Adds a learner, which starts to catch up.
     ///
     /// # Errors

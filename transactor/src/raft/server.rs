@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use annals_transport::Padding;
 use annals_transport::Principal;
 use annals_transport::auth::CLUSTER_VERSION;
-use annals_transport::internal::Padding;
 use annals_wire::v1::raft_service_server::RaftService;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
-use annals_transport::internal::ProgressWatch;
+use annals_transport::ProgressWatch;
 use annals_transport::process::runtime;
 use bytes::Bytes;
 use openraft::errors::{Fatal, RaftError};

@@ -108,7 +108,7 @@ impl<E: Engine> DatabaseSlot<E> {
 
     /// Names this database in the error of a read of its value, if that has failed because of damage.
     pub(crate) fn explain(&self, error: Error) -> Error {
-        annals_store::internal::damage_error(&self.name, &error)
+        annals_store::damage_error(&self.name, &error)
     }
 
     pub(crate) fn is_stranded(&self) -> bool {

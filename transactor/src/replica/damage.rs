@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_store::internal::{damage_error, is_damage};
+use annals_store::{damage_error, is_damage};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

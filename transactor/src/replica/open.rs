@@ -11,8 +11,8 @@ use std::time::Duration;
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
-use annals_store::internal::{is_damage, unavailable};
 use annals_store::parallel::for_each;
+use annals_store::{is_damage, unavailable};
 use tokio::time::Instant;
 
 use super::Replica;

@@ -2,7 +2,7 @@
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
-use annals_store::internal::self_contained;
+use annals_store::self_contained;
 use annals_transactions::catalog::options_of;
 use annals_transport::client::LINEARIZABLE;
 use annals_transport::{Caller, timed};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::{Caller, RequestContext, child_span};
-use annals_wire::internal::in_doubt;
+use annals_wire::in_doubt;
 use annals_wire::{from_status, may_have_acted, to_status};
 use tokio::time::Instant;
 use tonic::transport::Channel;

@@ -2,14 +2,14 @@
 
 use annals_db::Incarnation;
 use annals_edn::Error;
-use annals_transactions::internal::{is_fence, resending};
+use annals_transactions::{is_fence, resending};
 use annals_transactions::{request_of, tx_id_of};
 use annals_transport::context::note_t;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{Backlog, Caller, timed};
 use annals_wire::db::incarnation_to_wire;
-use annals_wire::internal::unless_final;
 use annals_wire::sizes::{fitted, limit, settled};
+use annals_wire::unless_final;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{to_status, v1};

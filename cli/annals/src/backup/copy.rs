@@ -6,7 +6,7 @@ use annals_client::{Code, Error};
 use annals_db::layout::is_lost;
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
-use annals_store::internal::damage_error;
+use annals_store::damage_error;
 use annals_store::{End, Point, Store};
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use annals_wire::v1;

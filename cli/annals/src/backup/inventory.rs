@@ -7,7 +7,7 @@ use annals_client::{Code, Error};
 use annals_db::Incarnation;
 use annals_db::segment::Hash;
 use annals_store::Store;
-use annals_transactor::internal::{LoggedDatabase, StoppedMember};
+use annals_transactor::{LoggedDatabase, StoppedMember};
 use annals_wire::v1;
 
 use super::cluster::Cluster;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use annals_client::{Code, Error, Profile};
 use annals_db::layout::StoreReader;
 use annals_store::{Location, RemoteSegments, Store};
-use annals_transactor::internal::is_data_directory;
+use annals_transactor::is_data_directory;
 use annals_transport::SegmentSource;
 use tokio::sync::watch;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use annals_client::{Code, Error};
 use annals_db::{Incarnation, T};
 use annals_store::Store;
-use annals_store::internal::is_damage;
+use annals_store::is_damage;
 use serde::{Deserialize, Serialize};
 
 /// The version of the format.

@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use annals_client::{Code, Error};
 use annals_db::segment::{Build, Hash};
 use annals_db::{Db, Lineage, T, TxBody};
-use annals_store::internal::is_damage;
+use annals_store::is_damage;
 use annals_store::parallel::for_each;
 use annals_store::{Location, Store};
-use annals_transactor::internal::{LoggedDatabase, LoggedTransaction, StoppedMember};
+use annals_transactor::{LoggedDatabase, LoggedTransaction, StoppedMember};
 
 use super::copy::{Copied, no_transactions};
 use super::destination::Destination;

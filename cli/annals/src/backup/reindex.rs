@@ -134,11 +134,7 @@ impl Reindexed {
         let scratch = self.scratch.clone();
         let segments: Arc<RemoteSegments> = Arc::new(move |names| {
             let hashes = Vec::from_iter(names.iter().copied().map(Hash));
-            Ok(names
-                .iter()
-                .copied()
-                .zip(annals_store::internal::stored_anywhere(&scratch, &hashes)?)
-                .collect())
+            Ok(names.iter().copied().zip(annals_store::stored_anywhere(&scratch, &hashes)?).collect())
         });
         let store = location::open_fetching(to, segments, transfer.counter())?;
         let (incarnation, name, root, t) = (self.old.incarnation, self.old.name.clone(), self.root, self.t);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use annals_client::internal::restore_from_backup;
 use annals_client::{Client, Code, Error};
 use annals_db::build::replay::Replay;
-use annals_db::internal::build_replayed;
+use annals_db::build_replayed;
 use annals_db::segment::{Build, Hash};
 use annals_db::{Db, Lineage, T};
-use annals_store::internal::{reachable, restored_incarnation, stored_anywhere};
 use annals_store::{Kept, Store};
+use annals_store::{reachable, restored_incarnation, stored_anywhere};
 use annals_wire::db::incarnation_to_wire;
 use tempfile::TempDir;
 

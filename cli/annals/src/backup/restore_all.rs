@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use annals_client::{Client, Code, Error, Kind};
 use annals_db::{Db, T};
-use annals_store::internal::{is_damage, is_restored_at};
 use annals_store::{CachedPort, Caches, Kept, Location, SegmentPort, Store, open_root};
+use annals_store::{is_damage, is_restored_at};
 use annals_wire::v1;
 use futures_util::stream::{self, StreamExt};
 

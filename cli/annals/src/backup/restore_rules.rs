@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use annals_client::Error;
 use annals_edn::Code;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_wire::v1;
 use serde_json::{Value, json};
 

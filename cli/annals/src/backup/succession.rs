@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use annals_client::{Client, Code, Error};
 use annals_db::Incarnation;
-use annals_store::internal::AncestorTag;
+use annals_store::AncestorTag;
 use annals_store::{Listed, Location};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use annals_client::activity::ServerCall;
 use annals_client::{Client, Code, Error, Kind};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_wire::v1;
 
 use self::listing::{Cell, Column, Listing};

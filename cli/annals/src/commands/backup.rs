@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
 use annals_client::{Code, Error};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;

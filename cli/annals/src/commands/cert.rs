@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error};
 use annals_transport::auth::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Code, Error};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;

@@ -83,7 +83,7 @@ pub fn unknown_kind() -> Error {
 pub fn check(kind: Kind, settings: &Settings) -> Result<(), Error> {
     match kind {
         Kind::Transactor => annals_transactor::config::Config::of(settings).map(drop),
-        Kind::PeerServer => annals_peer_server::ServerConfig::of(settings).map(drop),
+        Kind::PeerServer => annals_peer_server::Config::of(settings).map(drop),
         Kind::Profile => Profile::of(settings).map(drop),
     }
 }

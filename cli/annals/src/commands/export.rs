@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Edn, Read, With};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Error, Keyword};
 use annals_files::{Attribute, Type};
 

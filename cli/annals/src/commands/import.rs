@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::render::render;
 use annals_edn::{Code, Error, Kind};
 use annals_files::{Choices, Format, Plan, Schema, precision};

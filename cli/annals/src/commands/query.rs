@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use annals_client::answer::Shape;
 use annals_client::{Client, Results};
 use annals_edn::Error;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 
 use crate::args::{Format, QueryArguments, QueryFormat, QueryRequestArguments};
 use crate::commands::transact::input::Input;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::Client;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error, Kind};
 use futures_util::{StreamExt, stream};
 
@@ -68,7 +68,7 @@ async fn plan(wanted: &Wanted, client: &Client, database: &str) -> Result<Plan, 
 }
 
 fn read(path: &Path) -> Result<Definitions, Failure> {
-    let text = annals_files::text::decode(bytes_of(path)?.to_vec(), None)?;
+    let text = annals_files::text::decode(bytes_of(path)?, None)?;
     if text.guessed {
         let message = format!("{} is not valid UTF-8", path.display());
         return Err(Error::new(Code::InvalidArgument, message).hint("save it as UTF-8").into());

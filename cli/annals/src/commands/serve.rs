@@ -20,7 +20,7 @@ pub async fn transactor(arguments: &ServerArguments) -> Outcome {
     let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
     let config = annals_transactor::config::Config::of(&settings(Kind::Transactor, &arguments.settings)?)?;
     let _last_spans = traces::start(&config.tracing, "annals-transactor")?;
-    annals_transactor::node::process::run_as(&config, stop, announce_ready).await?;
+    annals_transactor::node::process::run(&config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -31,9 +31,9 @@ pub async fn peer_server(PeerServerArguments { server, flags }: &PeerServerArgum
         transient::serve(settings, stop).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    let config = annals_peer_server::ServerConfig::of(&settings)?;
-    let _last_spans = traces::start(&config.core.tracing, "annals-peer-server")?;
-    annals_peer_server::server::run_configured(config, stop, announce_peer_server).await?;
+    let config = annals_peer_server::Config::of(&settings)?;
+    let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
+    annals_peer_server::server::run(config, stop, announce_peer_server).await?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::process::ExitCode;
 
 use annals_client::{Client, Code};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_wire::v1;
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};

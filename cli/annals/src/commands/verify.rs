@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::{Error, Kind};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_store::Location;
 use indicatif::HumanBytes;
 

@@ -13,7 +13,7 @@ mod target;
 
 use std::sync::Arc;
 
-use annals_db::internal::Loader;
+use annals_db::Loader;
 use annals_db::segment::Base;
 use annals_edn::{Code, Error, Kind};
 

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Report, StreamOptions, TransactStream};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error};
 
 use super::presence::{Presence, UNVERIFIED};

@@ -38,7 +38,7 @@ impl<'a> Declarer<'a> {
     /// # Errors
     /// A request fails, or a declaration is rejected that is not sent as a record later.
     pub async fn prepare(&mut self, file: &mut ImportFile, required: &[Edn]) -> Result<(), Error> {
-        let redeclared = file.plan().map_or(&[][..], annals_files::internal::redeclared).to_vec();
+        let redeclared = file.plan().map_or_else(Vec::new, |plan| plan.redeclared.clone());
         let has_schema =
             !(redeclared.is_empty() && file.schema.leading.is_empty() && file.schema.trailing.is_empty());
         // The schema may have been changed on purpose since an earlier run.

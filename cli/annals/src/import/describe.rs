@@ -1,6 +1,6 @@
 //! Formats the plan of an import, which is shown before anything is written.
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_files::Plan;
 use annals_files::plan::Described;
 use annals_files::schema::Unique;
@@ -167,7 +167,8 @@ mod tests {
             .filter_map(|text| Attribute::of(&read_one(text).unwrap()))
             .collect();
         let asked = |name: &str, text: &str| {
-            let source = Source::read(Path::new("a.csv"), text.into(), &Reading::default()).unwrap();
+            let source =
+                Source::read(Path::new("a.csv"), Vec::<u8>::from(text).into(), &Reading::default()).unwrap();
             question(&Plan::make(&source, name, &schema, &Choices::default()).unwrap())
         };
         let guessed = "import 1 record as :person/…, a namespace inferred from the columns";

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use annals_client::{Edn, TxId};
 use annals_edn::{Code, Error, Keyword};
-use annals_files::internal::{Content, Converter, Spool, read_source};
 use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::source::Records;
+use annals_files::{Content, Converter, Spool};
 use annals_files::{Plan, Quotes, Reading, Source};
 
 use super::parallel::in_order;
@@ -86,7 +86,7 @@ impl ImportFile {
             hasher.update(format!("\0{name}\0{}", value.as_deref().unwrap_or("\0")).as_bytes());
         }
         let content = *hasher.finalize().as_bytes();
-        let source = read_source(&unpacked.path, unpacked.bytes, reading).map_err(in_file)?;
+        let source = Source::read(&unpacked.path, unpacked.bytes, reading).map_err(in_file)?;
         source.check_has_records().map_err(in_file)?;
         Ok(ImportFile {
             path: path.to_path_buf(),

@@ -7,7 +7,7 @@
 //! derived ids record which of these parts were imported into a namespace.
 
 use annals_client::{Client, DEFAULT_TIMEOUT, TxId};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error, Keyword, is_name};
 use annals_files::plan::{Described, default_namespace};
 use annals_files::{Plan, Schema};

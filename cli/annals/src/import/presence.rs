@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn, TxId};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error, Keyword};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::render::render;
 use annals_edn::{Code, Error};
 

@@ -461,7 +461,8 @@ mod tests {
             idents.iter().map(text).filter_map(|text| Attribute::of(&read_one(&text).unwrap())).collect()
         };
         let text = "name,age,city\nAnn,old,Rome\n";
-        let source = Source::read(Path::new("staff.csv"), text.into(), &Reading::default()).unwrap();
+        let source =
+            Source::read(Path::new("staff.csv"), Vec::<u8>::from(text).into(), &Reading::default()).unwrap();
         let plan =
             |schema: &Schema, choices: Choices| Plan::make(&source, "staff", schema, &choices).unwrap();
         let first = plan(&schema(&["person/name", "person/age"]), Choices::default());

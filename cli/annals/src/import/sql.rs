@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Read, StreamOptions, TransactStream, TxId};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Edn, Error};
 use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
 use annals_wire::v1;
@@ -108,7 +108,7 @@ pub async fn run(
     if !exists {
         client.create_database(database, v1::DatabaseOptions::default(), true).await?;
     }
-    let exceptions = annals_sql::internal::exceptions(import.plan());
+    let exceptions = annals_sql::exceptions(import.plan());
     run.claim().await?;
     run.declare(import.plan()).await?;
     if run.range > 0 && committed == 0 {
@@ -165,7 +165,7 @@ async fn survey(arguments: &ImportArguments, source: Database, spools: bool) -> 
         }
     };
     let part_rows = spools.then_some(arguments.batch.into());
-    let survey = move || annals_sql::internal::survey(&location, &options, part_rows, &mut count);
+    let survey = move || annals_sql::survey(&location, &options, part_rows, &mut count);
     joined(tokio::task::spawn_blocking(survey).await)
 }
 
@@ -376,7 +376,7 @@ impl Run<'_> {
     /// Then restores the suspended rules that they have not replaced. Returns the number of datoms.
     async fn check_references(&self, plan: &Plan) -> Result<u64, Error> {
         let mut datoms = 0;
-        for (number, forms) in annals_sql::internal::reference_rules(plan).chunks(DEFINITIONS).enumerate() {
+        for (number, forms) in annals_sql::reference_rules(plan).chunks(DEFINITIONS).enumerate() {
             let id = self.id(&format!("references {number}"));
             if self.is_committed(id).await? {
                 continue;

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
-use annals_files::internal::{Content, Spool};
+use annals_files::{Content, Spool};
 use flate2::read::MultiGzDecoder;
 
 use super::file::MAX_FILE_BYTES;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use annals_edn::{Edn, Error, Keyword, Node};
 use annals_files::{Schema, Type};
-use annals_wire::internal::convert_vectors;
+use annals_wire::convert_vectors;
 
 /// The current and former idents of the attributes that can hold vectors.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::io::{BufWriter, Result, Write};
 use annals_client::answer::Shape;
 use annals_client::live::RowsChange;
 use annals_client::{Edn, Row};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error};
 use annals_formats::csv;
 use annals_wire::v1;

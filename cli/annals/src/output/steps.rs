@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use annals_client::Edn;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 
 /// One line per step, with nested steps indented. `plan` is the EDN form of an explanation.
 pub fn lines(plan: &Edn) -> String {

@@ -6,7 +6,7 @@ use std::io::Write;
 use annals_client::answer::Shape;
 use annals_client::{Edn, Row};
 use annals_edn::Node;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_wire::v1;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{Cell, ColumnConstraint, ContentArrangement, Table, Width};

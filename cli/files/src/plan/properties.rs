@@ -30,7 +30,7 @@ impl Imported {
 }
 
 fn import(name: &str, text: &str, declared: &[Edn], choices: &Choices) -> Result<Imported, Error> {
-    let source = Source::read(Path::new(name), text.into(), &Reading::default())?;
+    let source = Source::read(Path::new(name), Vec::<u8>::from(text).into(), &Reading::default())?;
     let plan = Plan::make(&source, "t", &Schema::of(declared), choices)?;
     let mut records = source.records();
     let entity = |at| plan.entity(&records.read(at).unwrap()?).unwrap();
@@ -211,7 +211,8 @@ fn a_number_among_objects_is_not_taken_for_an_id() {
 #[test]
 fn a_rejected_json_record_keeps_its_digits() {
     let text = "{\"a\":\"31/01/2026\",\"b\":\"12/31/2025\",\"n\":0.1234567890123456789}\n";
-    let source = Source::read(Path::new("t.ndjson"), text.into(), &Reading::default()).unwrap();
+    let source =
+        Source::read(Path::new("t.ndjson"), Vec::<u8>::from(text).into(), &Reading::default()).unwrap();
     let plan = Plan::make(&source, "t", &Schema::default(), &Choices::default()).unwrap();
     let expected = "{\"a\":\"2026-01-31\",\"b\":\"2025-12-31\",\"n\":0.1234567890123456789}";
     assert_eq!(plan.plain(&source, source.piece(0).to_owned()), expected);

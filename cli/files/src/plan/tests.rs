@@ -22,7 +22,7 @@ fn planned(
     schema: &Schema,
     choices: &Choices,
 ) -> Result<(Plan, Vec<String>), Error> {
-    let source = Source::read(Path::new(name), bytes.to_vec(), &Reading::default())?;
+    let source = Source::read(Path::new(name), bytes.to_vec().into(), &Reading::default())?;
     let plan = Plan::make(&source, name.split('.').next().unwrap(), schema, choices)?;
     let mut records = source.records();
     let entities =
@@ -88,7 +88,8 @@ fn doubt_names_the_flag_that_decides() {
 #[test]
 fn a_record_by_itself_is_read_as_it_was_among_others() {
     let plain = |name: &str, text: &str, attributes: &[&str]| {
-        let source = Source::read(Path::new(name), text.into(), &Reading::default()).unwrap();
+        let source =
+            Source::read(Path::new(name), Vec::<u8>::from(text).into(), &Reading::default()).unwrap();
         let plan = Plan::make(&source, "items", &schema(attributes), &Choices::default()).unwrap();
         plan.plain(&source, source.piece(1).to_owned())
     };

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use annals_edn::{Edn, Error, Keyword};
-use annals_wire::internal::vector;
+use annals_wire::vector;
 
 use crate::json;
 use crate::record::Datum;

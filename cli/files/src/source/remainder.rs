@@ -112,7 +112,8 @@ mod tests {
     use crate::Reading;
 
     fn remainder(name: &str, text: &str, links_only: bool) -> String {
-        let source = Source::read(Path::new(name), text.into(), &Reading::default()).unwrap();
+        let source =
+            Source::read(Path::new(name), Vec::<u8>::from(text).into(), &Reading::default()).unwrap();
         let ids = HashMap::from([("a".to_owned(), 7)]);
         source.remainder(0, &ids, links_only)
     }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use annals_edn::Error;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 
 use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
 use super::layout::{self, Row};

@@ -11,7 +11,7 @@ use super::*;
 const SEEDS: u64 = 400;
 
 fn read(name: &str, text: &str, reading: &Reading) -> Result<Source, Error> {
-    let source = Source::read(Path::new(name), text.into(), reading)?;
+    let source = Source::read(Path::new(name), Vec::<u8>::from(text).into(), reading)?;
     source.check_has_records().map(|()| source)
 }
 
@@ -249,7 +249,7 @@ fn specified_names_may_also_be_in_the_file() {
 }
 
 fn source(name: &str, text: &str) -> Source {
-    Source::read(Path::new(name), text.into(), &Reading::default()).unwrap()
+    Source::read(Path::new(name), Vec::<u8>::from(text).into(), &Reading::default()).unwrap()
 }
 
 #[test]

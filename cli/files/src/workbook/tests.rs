@@ -105,7 +105,7 @@ fn a_sheet_is_the_table_that_it_shows() {
 fn rows_keep_their_numbers_and_types() {
     let nulls = vec!["#N/A".to_owned()];
     let reading = Reading { nulls, ..Reading::default() };
-    let source = Source::read(Path::new("people.xlsx"), people(), &reading).unwrap();
+    let source = Source::read(Path::new("people.xlsx"), people().into(), &reading).unwrap();
     assert_eq!((source.line(0), source.line(1), source.above()), (5, 6, 2));
     let plan = Plan::make(&source, "people", &Schema::default(), &Choices::default()).unwrap();
     let mut records = source.records();
@@ -134,7 +134,7 @@ fn numbers_and_texts_with_a_decimal_comma_stand_side_by_side() {
     for decimal in [None, Some(Decimal::Comma)] {
         let reading = Reading { decimal, ..Reading::default() };
         let choices = Choices { decimal, types: vec![("price".into(), Type::Double)], ..Choices::default() };
-        let source = Source::read(Path::new("s.xlsx"), bytes.clone(), &reading).unwrap();
+        let source = Source::read(Path::new("s.xlsx"), bytes.clone().into(), &reading).unwrap();
         let plan = Plan::make(&source, "s", &Schema::default(), &choices).unwrap();
         let record = source.records().read(0).unwrap().unwrap();
         let entity = plan.entity(&record).unwrap().unwrap().to_string();
@@ -192,7 +192,8 @@ fn a_small_file_does_not_become_a_huge_table() {
 /// The entities of a sheet whose only column `a` has these cells, or the message of the error.
 fn column(cells: &[String], choices: &Choices) -> String {
     let rows = format!("{}{}", text("A1", "a"), cells.concat());
-    let source = Source::read(Path::new("s.xlsx"), workbook(&[("S", "visible", &rows)]), &Reading::default());
+    let source =
+        Source::read(Path::new("s.xlsx"), workbook(&[("S", "visible", &rows)]).into(), &Reading::default());
     let source = source.unwrap();
     let plan = Plan::make(&source, "s", &Schema::default(), choices);
     let plan = match plan.and_then(|plan| precision::check(&source, &plan, choices).map(|()| plan)) {
@@ -269,7 +270,7 @@ fn every_cell_of_a_generated_sheet_is_read_or_listed() {
         }
         let bytes = workbook(&[("S", "visible", &format!("{xml}<mergeCells>{merges}</mergeCells>"))]);
         let reading = Reading { decimal: (seed % 2 == 0).then_some(Decimal::Comma), ..Reading::default() };
-        let source = Source::read(Path::new("s.xlsx"), bytes, &reading).unwrap();
+        let source = Source::read(Path::new("s.xlsx"), bytes.into(), &reading).unwrap();
         let mut records = source.records();
         let row =
             |at| (source.line(at), records.read(at).unwrap().unwrap().into_iter().map(|(_, v)| v).collect());
@@ -286,7 +287,8 @@ fn a_merged_header_leaves_a_column_unnamed() {
     let xml = cells.map(|(at, value)| text(at, value)).concat()
         + "<mergeCells><mergeCell ref='A1:B1'/></mergeCells>";
     let source =
-        Source::read(Path::new("s.xlsx"), workbook(&[("S", "visible", &xml)]), &Reading::default()).unwrap();
+        Source::read(Path::new("s.xlsx"), workbook(&[("S", "visible", &xml)]).into(), &Reading::default())
+            .unwrap();
     assert_eq!((source.columns().collect::<Vec<_>>(), source.len()), (vec!["name", "", "city"], 1));
 }
 

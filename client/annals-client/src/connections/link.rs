@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_transport::Transactions;
-use annals_transport::internal::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER};
+use annals_transport::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER};
 use annals_wire::{MaybeApplied, Message, is_broken};
 use tokio::sync::watch;
 use tonic::client::Grpc;

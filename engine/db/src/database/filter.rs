@@ -117,7 +117,6 @@ impl Db {
     ///
     /// # Errors
     /// If a filter fails.
-    #[doc(hidden)]
     pub fn pass_filters(&self, mut datoms: Vec<Datom>) -> Result<Vec<Datom>> {
         let whole = self.unfiltered();
         for filter in self.filters.iter().flat_map(|filters| filters.iter()) {

@@ -116,7 +116,6 @@ impl Db {
     /// As [`Db::dense`], but also available shortly after `a` has changed. `read` may use only the rows that
     /// [`VisibleAttribute::of_entity`] or [`VisibleAttribute::of_value`] return. If one of those keys may have changed,
     /// its result is discarded and this returns `None`.
-    #[doc(hidden)]
     pub fn dense_by_key<R>(
         &self,
         index: Index,
@@ -128,7 +127,6 @@ impl Db {
 
     /// As [`Db::dense`], for a restricted value whose policy depends only on the entity. `read` also receives the
     /// hidden facts, and must ignore those whose entity the restriction does not keep.
-    #[doc(hidden)]
     pub fn dense_unchecked<R>(
         &self,
         index: Index,

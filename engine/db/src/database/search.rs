@@ -90,14 +90,6 @@ impl Db {
         SearchScope::strings(a).search_among(self, search, entities, progress)
     }
 
-    /// Estimates the number of matches, regardless of the limit. Under a restriction, it does not depend on any text.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub fn estimate_matches(&self, a: AttrId, search: &Search) -> Result<u64> {
-        SearchScope::strings(a).estimate(self, search)
-    }
-
     /// True if a `:db/fulltext` attribute is searched by a scan until an index job has indexed its words.
     #[must_use]
     pub fn lacks_word_index(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Converts values to forms for results, datoms and reports. [`crate::identify::literal`] is the inverse.
 
-use annals_edn::internal::widened;
+use annals_edn::widened;
 use annals_edn::{Edn, Node, Symbol};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

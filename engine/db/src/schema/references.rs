@@ -62,7 +62,8 @@ impl Schema {
     }
 
     /// Whether a rule has ever been declared. Earlier releases must not open such a database.
-    pub(crate) fn has_reference_properties(&self) -> bool {
+    #[must_use]
+    pub fn has_reference_properties(&self) -> bool {
         self.reference_properties() != [None, None]
     }
 

@@ -132,11 +132,6 @@ impl LogLeaf {
         search(0..self.len, |i| self.instant(i) <= instant)
     }
 
-    /// Appends the instants of `rows`.
-    pub fn instants_into(&self, rows: std::ops::Range<usize>, out: &mut Vec<i64>) {
-        self.instants.chunks(rows, |instants| out.extend_from_slice(instants));
-    }
-
     fn raw<const N: usize>(&self, start: usize, i: usize) -> [u8; N] {
         self.payload[start + i * N..start + (i + 1) * N].try_into().expect("a slice of N bytes")
     }

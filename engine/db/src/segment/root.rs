@@ -109,7 +109,8 @@ impl Root {
     }
 
     /// Whether its client ids have several levels, which releases before cluster version 5 cannot read.
-    pub(crate) fn has_id_levels(&self) -> bool {
+    #[must_use]
+    pub fn has_id_levels(&self) -> bool {
         self.newer_ids().next().is_some()
     }
 

@@ -395,19 +395,6 @@ impl Tree {
         self.port().prefetch(&hashes);
     }
 
-    /// The position and content of the leaf in which rows with the prefix `key` start; `None` if the tree is empty. The
-    /// rows may continue in the next leaf.
-    ///
-    /// # Errors
-    /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
-    pub fn leaf_for(&self, key: &Key) -> Result<Option<(usize, Arc<Leaf>)>> {
-        if self.entries().is_empty() {
-            return Ok(None);
-        }
-        let at = self.leaf_at(&Edge { key, after: false });
-        Ok(Some((at, self.leaf(at)?)))
-    }
-
     /// The parts of `range`, leaf by leaf, in order; each has at least one row.
     #[must_use]
     pub fn leaves(&self, range: &Range) -> Leaves {

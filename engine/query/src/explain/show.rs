@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 
 use annals_edn::Edn;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 
 use super::{Actual, Explanation, Inner, Operator};
 use crate::run::meter::Spent;

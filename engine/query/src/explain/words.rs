@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::ops::Bound;
 
 use annals_db::Index;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::plan::logical::TableDelta;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use annals_db::{Column, Value};
+use annals_edn::days_from_civil;
 use annals_edn::instant::civil_from_days;
-use annals_edn::internal::days_from_civil;
 use annals_edn::{Code, Error};
 
 use super::CallResult;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_db::internal::overlapped;
+use annals_db::overlapped;
 use annals_db::{Attribute, Cardinality, Column, Db, EntityId, PackedProbe, Range, T, Value, ValueType};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;

@@ -1,6 +1,6 @@
 //! Resolves the names of functions and aggregates, and checks their arity.
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error, Symbol};
 

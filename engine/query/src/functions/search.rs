@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
+use annals_db::SearchScope;
 use annals_db::database::{Match, Progress};
-use annals_db::internal::SearchScope;
 use annals_db::text::{Language, Search};
 use annals_db::{AttrId, CompactSort, Db, EntityId, Value, ValueType};
 use annals_edn::{Code, Error};

@@ -4,7 +4,7 @@ use std::fmt::{Debug, LowerExp};
 use std::sync::Arc;
 
 use annals_db::Value;
-use annals_db::internal::without_case_and_accents;
+use annals_db::without_case_and_accents;
 use annals_edn::{Error, Keyword, Symbol};
 
 use super::refusal::wrong;

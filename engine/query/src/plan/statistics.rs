@@ -15,8 +15,8 @@ use std::cell::OnceCell;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use annals_db::attempt_has_missed;
 use annals_db::bootstrap::attr;
-use annals_db::internal::attempt_has_missed;
 use annals_db::{AttrId, Attribute, Db, Index, Range, Unique, Value};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;

@@ -4,7 +4,7 @@ mod computed;
 
 use std::sync::Arc;
 
-use annals_db::internal::overlapped;
+use annals_db::overlapped;
 use annals_db::{Column, Db, Value, ValueType};
 use annals_edn::{Code, Error, Node};
 use rustc_hash::FxHashSet;

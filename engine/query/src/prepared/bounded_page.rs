@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use annals_db::internal::unrecorded;
+use annals_db::unrecorded;
 use annals_db::{Batch, Columns, Range, Value, ValueType};
 use annals_edn::{Error, Symbol, read_one};
 

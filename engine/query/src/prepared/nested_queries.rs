@@ -13,7 +13,7 @@ mod value_places;
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, OnceLock};
 
-use annals_db::internal::outside_attempt;
+use annals_db::outside_attempt;
 use annals_edn::{Code, Edn, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};

@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use annals_db::internal::overlapped;
+use annals_db::overlapped;
 use annals_db::{Db, T, Value, View};
 use annals_edn::Error;
 use arc_swap::{ArcSwap, ArcSwapOption};

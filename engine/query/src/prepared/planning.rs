@@ -8,7 +8,7 @@
 use std::sync::{Arc, OnceLock};
 
 use annals_db::Incarnation;
-use annals_db::internal::attempted;
+use annals_db::attempted;
 use annals_edn::Error;
 use smallvec::SmallVec;
 

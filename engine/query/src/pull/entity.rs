@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use annals_db::internal::overlapped;
+use annals_db::overlapped;
 use annals_db::{Attribute, Cardinality, Db, EntityId, Keyword};
 use annals_edn::{Code, Edn, Error, Node};
 use rustc_hash::FxHashSet;

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::internal::{shorten_to_page, to_the_end};
 use annals_db::{
     Attribute, Batch, Cardinality, Columns, Db, Direction, EntityId, Index, Key, Range, Scan, Value,
     ValueRef, ValueType,
 };
+use annals_db::{shorten_to_page, to_the_end};
 use annals_edn::{Code, Edn, Error};
 
 use super::Pull;

@@ -13,8 +13,8 @@ mod wildcard;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use annals_db::internal::{fetches_started, in_series, overlapped};
 use annals_db::{Column, Db, EntityId, Value};
+use annals_db::{fetches_started, in_series, overlapped};
 use annals_edn::{Code, Edn, Error};
 use smallvec::SmallVec;
 

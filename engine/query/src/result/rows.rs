@@ -11,7 +11,7 @@ mod whole;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Edn, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};

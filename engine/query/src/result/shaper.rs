@@ -7,7 +7,7 @@
 
 use std::sync::atomic::AtomicBool;
 
-use annals_db::internal::overlapped;
+use annals_db::overlapped;
 use annals_db::{Column, Db};
 use annals_edn::{Edn, Error, Node};
 

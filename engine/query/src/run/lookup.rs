@@ -13,7 +13,7 @@ mod table;
 use std::sync::Arc;
 
 use annals_db::EntityId;
-use annals_db::internal::log_size;
+use annals_db::log_size;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};

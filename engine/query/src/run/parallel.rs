@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use annals_db::Range;
-use annals_db::internal::{fetches_started, in_series};
 use annals_db::range::BATCH_ROWS;
+use annals_db::{fetches_started, in_series};
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::DataFrame;

@@ -11,7 +11,7 @@ mod scan;
 use std::sync::Arc;
 
 use annals_db::Range;
-use annals_db::internal::{fetches_started, in_series};
+use annals_db::{fetches_started, in_series};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
 
-use annals_db::internal::ranges_ahead;
+use annals_db::ranges_ahead;
 use annals_db::{Attribute, Column, Db, Index, Range, Value};
 use annals_edn::{Code, Error};
 

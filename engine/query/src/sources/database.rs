@@ -14,12 +14,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::internal::{Transactions, overlapped, to_the_end};
 use annals_db::range::{BATCH_ROWS, Batch, Key};
 use annals_db::{
     AttrId, Attribute, Column, Columns, CompactSort, Db, Direction, EntityId, Index, PackedColumn,
     PackedProbe, Probe, Range, T, Value, ValueType,
 };
+use annals_db::{Transactions, overlapped, to_the_end};
 use annals_edn::Error;
 use smallvec::{SmallVec, smallvec};
 

@@ -4,7 +4,7 @@
 //! as a database pattern. The transaction table has one row per transaction, with its entity and its instant. Queries
 //! access them through `tx-data` and `tx-ids`. Live queries will read events as the difference between two bases.
 
-use annals_db::internal::LogAhead;
+use annals_db::LogAhead;
 use annals_db::{Column, Db, EntityId, T, ValueType};
 use annals_edn::{Code, Error};
 

@@ -58,12 +58,6 @@ impl Comparison {
         !is_nan(x) && !is_nan(y) && self.holds(order_values(x, y, compare_numbers_rounded))
     }
 
-    /// As [`Comparison::holds_of`], for doubles.
-    #[must_use]
-    pub fn holds_of_doubles(self, x: f64, y: f64) -> bool {
-        x.partial_cmp(&y).is_some_and(|order| self.holds(order))
-    }
-
     /// The comparison with its sides exchanged.
     #[must_use]
     pub fn flipped(self) -> Comparison {

@@ -7,7 +7,7 @@
 use annals_db::schema::TupleKind;
 use annals_db::{AttrId, Attribute, Cardinality};
 use annals_edn::Error;
-use annals_edn::internal::WarningCode;
+use annals_edn::WarningCode;
 
 use super::AnalyzedQuery;
 use crate::functions::{Aggregate, Function};

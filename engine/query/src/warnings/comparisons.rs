@@ -7,9 +7,9 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use annals_db::identify::{free_literal, show};
-use annals_db::internal::intended_literal;
+use annals_db::intended_literal;
 use annals_db::{Attribute, ValueType};
-use annals_edn::internal::WarningCode;
+use annals_edn::WarningCode;
 use annals_edn::{Edn, Error, Node, Span};
 
 use super::{AnalyzedQuery, MAX_TESTS, QueryChecks};

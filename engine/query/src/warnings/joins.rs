@@ -4,7 +4,7 @@
 //! similar name, an unused input, or clauses that share no variable with the others.
 
 use annals_db::{Attribute, Cardinality, ValueType};
-use annals_edn::internal::WarningCode;
+use annals_edn::WarningCode;
 use annals_edn::{Error, Span};
 
 use super::AnalyzedQuery;

@@ -3,7 +3,7 @@
 //! It reads the pattern as EDN, because the parsed form has no positions and omits what it ignores.
 
 use annals_db::{Attribute, Db};
-use annals_edn::internal::WarningCode;
+use annals_edn::WarningCode;
 use annals_edn::suggest::nearest;
 use annals_edn::{Edn, Error, Keyword, Node, Span, read_one};
 

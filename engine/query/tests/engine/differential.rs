@@ -23,7 +23,7 @@ mod queries;
 use annals_db::{Db, Value};
 use annals_edn::{Code, Error, Forms, read_one};
 use annals_query::functions::compare::equal;
-use annals_query::internal::without_optimizations;
+use annals_query::without_optimizations;
 use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, Resources, Rows};
 use annals_seeds::{first_seed, seeds};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use annals_db::reads::Recorder;
 use annals_db::{Actor, Context, Db, EntityId, Incarnation, Options, T, transact};
 use annals_edn::{Code, Edn, Node, read_all, read_one};
-use annals_query::internal::without_optimizations;
 use annals_query::policy::Policies;
+use annals_query::without_optimizations;
 use annals_query::{Datalog, Datum, QueryCtx};
 use annals_seeds::seeds;
 

@@ -7,8 +7,8 @@ pub mod shop;
 use std::collections::{BTreeMap, BTreeSet};
 
 use annals_edn::{Code, Error};
-use annals_query::internal::{OPTIMIZATIONS, without_optimizations};
 use annals_query::{Datum, Prepared};
+use annals_query::{OPTIMIZATIONS, without_optimizations};
 use annals_seeds::seeds;
 
 use crate::random::Random;

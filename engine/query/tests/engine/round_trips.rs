@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use annals_db::internal::{LogSelection, Transactions, scan_log, to_the_end};
 use annals_db::segment::Hash;
 use annals_db::{Batch, Columns, Db, Direction, Incarnation, Keyword, Options, T};
+use annals_db::{LogSelection, Transactions, scan_log, to_the_end};
 use annals_edn::{Edn, read_all, read_one};
 use annals_query::policy::Policies;
 use annals_query::{Pattern, QueryCtx, Resources, answer, entities, index_pull, pull_many};

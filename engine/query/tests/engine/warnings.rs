@@ -1,9 +1,9 @@
 //! Likely mistakes get a warning with a position, and their corrections get none.
 
 use annals_db::{Db, Incarnation, Options};
-use annals_edn::internal::{WARNING, WarningCode};
 use annals_edn::{Error, read_one};
-use annals_query::internal::query_warnings;
+use annals_edn::{WARNING, WarningCode};
+use annals_query::query_warnings;
 use annals_query::{Argument, Prepared, QueryCtx, answer};
 
 use crate::support::apply;

@@ -57,7 +57,6 @@ impl Losses {
     }
 }
 
-#[doc(hidden)]
 impl StoreReader for Store {
     fn file(&self, name: &str) -> Result<Option<String>> {
         self.backend.text(name)
@@ -125,16 +124,6 @@ impl Store {
     pub(crate) fn refuse_losses(&self) -> Result<()> {
         let lost = self.losses()?;
         if lost.is_empty() { Ok(()) } else { Err(gone(lost)) }
-    }
-
-    /// Makes `root`, which is stored here and is the cluster's current state, replace a lost root with a higher number.
-    /// Readers would otherwise conclude that a newer restore point is missing.
-    ///
-    /// # Errors
-    /// If the backend fails.
-    pub fn supersede_lost_root(&self, incarnation: Incarnation, root: &Hash) -> Result<()> {
-        let is_superseded = self.supersede(&self.lost_files(incarnation)?, incarnation, root)?;
-        if is_superseded { self.put_listing() } else { Ok(()) }
     }
 
     /// Returns whether one of the `lost` files had to be replaced.

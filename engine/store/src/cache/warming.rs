@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use annals_db::internal::{Succession, leaves_of};
 use annals_db::segment::{Base, Fetch, FetchHint, Hash};
+use annals_db::{Succession, leaves_of};
 use bytes::Bytes;
 
 use super::fetcher::{Background, Request};

@@ -11,10 +11,10 @@ use annals_db::segment::{Build, Segment};
 use annals_db::{Db, Lineage, Options};
 
 use super::*;
-use crate::internal::{collect_around_damage, register_root, repair};
 use crate::repair::serve;
 use crate::tests::{INCARNATION, SCHEMA, indexed, store, texts, with};
 use crate::{Caches, RemoteSegments, Store, backend, url_of};
+use crate::{collect_around_damage, register_root, repair};
 
 fn file(dir: &Path, hash: &Hash) -> PathBuf {
     dir.join(backend::segment(hash))

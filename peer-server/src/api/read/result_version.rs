@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use annals_edn::{Code, Error};
-use annals_peer::query::internal::zone_data_version;
+use annals_peer::query::zone_data_version;
 
 use crate::Result;
 

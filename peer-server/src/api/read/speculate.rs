@@ -12,15 +12,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Edn, Error};
 use annals_peer::db::{Actor, Context, Db, EntityId, Limits, Supervisor, TxBody};
 use annals_peer::query::Datalog;
-use annals_transactions::internal::function_warnings;
+use annals_transactions::function_warnings;
 use annals_transactions::serializable::{Snapshot, Writes};
 use annals_transport::process::memory::RequestMemory;
 use annals_wire::db::{datoms_of, incarnation_to_wire, tx_data};
 use annals_wire::error_location::in_field;
 use annals_wire::footprint::edn_bytes;
-use annals_wire::internal::warning_to_wire;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
+use annals_wire::warning_to_wire;
 
 use super::plans::Plans;
 use super::policy::Restriction;

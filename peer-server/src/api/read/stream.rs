@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::query::Governor;
-use annals_peer::query::internal::MAX_WARNINGS;
+use annals_peer::query::MAX_WARNINGS;
 use annals_transport::child_span;
 use annals_wire::sizes::checked;
 use annals_wire::{Message, v1};

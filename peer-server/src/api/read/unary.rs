@@ -236,7 +236,7 @@ fn entities(db: &Db, request: &v1::EntityRequest, job: &Job, token: NextToken) -
     let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
     let (mut values, mut bytes) = (Vec::with_capacity(identifiers.len()), 0);
     for one in identifiers.chunks(1).take_while(|_| !job.is_set()) {
-        let found = query::internal::entities_until(db, one, &keys, job.flag());
+        let found = query::entities_until(db, one, &keys, job.flag());
         let found = found.map_err(|error| texts.told(error))?;
         values.extend(found.iter().map(from_edn).inspect(|value| bytes += value.encoded_len()));
         job.reserve(bytes * DECODED_BYTES);

@@ -25,7 +25,7 @@ pub fn document() -> &'static [u8] {
 fn generate() -> Value {
     let mut document: Value = serde_json::from_str(BASE).expect("base.json is valid");
     document["components"]["schemas"]["DatabaseInput"] = schemas::object(DATABASE_INPUT);
-    for operation in operations::all() {
+    for operation in operations::OPERATIONS {
         let Some(details) = Details::of(operation) else { continue };
         // A POST is the usual form of a read, so it comes first.
         for method in operation.methods.iter().rev() {

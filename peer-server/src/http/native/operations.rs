@@ -1,12 +1,10 @@
 //! The table of operations, which drives routing, the checks of parameters and the OpenAPI document.
 
-mod inspections;
 mod parameters;
 
 use annals_transport::Role::{self, Admin, Reader, Writer};
 use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use http::Method;
-pub(crate) use inspections::Inspection;
 pub use parameters::{ACCESS_TOKEN, DATABASE_INPUT, Kind, Parameter};
 use parameters::{
     BASIS, CHANGES, DATA, DATOMS, DOCUMENT_FORMAT, ENTITIES, EXPLAIN, FILTERS, IGNORE_WARNINGS, INCARNATION,
@@ -80,6 +78,23 @@ pub enum Action {
     Status,
     /// The change feed.
     Changes,
+    /// Inspects the cluster.
+    Inspect(Inspection),
+}
+
+/// The operations that inspect the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Inspection {
+    /// Describes the servers.
+    Status,
+    /// Lists the running queries.
+    Queries,
+    /// Shows one of them.
+    Query,
+    /// Cancels one.
+    Cancel,
+    /// Summarizes the finished ones.
+    Statistics,
 }
 
 /// The reads of a database value, which can be cached.
@@ -112,7 +127,7 @@ const DELETE: &[Method] = &[Method::DELETE];
 const ROW_FORMATS: &[&str] = &[JSON, EDN, NDJSON, CSV];
 const DOCUMENT_FORMATS: &[&str] = &[JSON, EDN];
 
-/// The operations on databases, and the documentation. The OpenAPI document also lists those that inspect the cluster.
+/// Every operation.
 pub static OPERATIONS: &[Operation] = &[
     Operation {
         id: "query",
@@ -428,6 +443,46 @@ pub static OPERATIONS: &[Operation] = &[
         formats: &[],
         action: Action::Asset,
     },
+    inspection(
+        Inspection::Status,
+        "status",
+        GET,
+        "/v1/status",
+        "v1/status",
+        "Describe the transactors and the peer servers",
+    ),
+    inspection(
+        Inspection::Queries,
+        "listQueries",
+        GET,
+        "/v1/queries",
+        "v1/list-queries",
+        "List running queries and transactions",
+    ),
+    inspection(
+        Inspection::Query,
+        "getQuery",
+        GET,
+        "/v1/queries/{query_id}",
+        "v1/get-query",
+        "Show a running query and its plan",
+    ),
+    inspection(
+        Inspection::Cancel,
+        "cancelQuery",
+        DELETE,
+        "/v1/queries/{query_id}",
+        "v1/cancel-query",
+        "Cancel a running query",
+    ),
+    inspection(
+        Inspection::Statistics,
+        "queryStats",
+        GET,
+        "/v1/query-stats",
+        "v1/query-stats",
+        "Summarize finished queries by shape",
+    ),
 ];
 
 /// The path of the OpenAPI document.
@@ -435,9 +490,24 @@ pub const DOCUMENT_PATH: &str = "/v1/openapi.json";
 /// The path of the page that shows it, and the directory of the page's files.
 pub const PAGE_PATH: &str = "/v1/docs";
 
-/// Every operation.
-pub(crate) fn all() -> impl Iterator<Item = &'static Operation> {
-    OPERATIONS.iter().chain(inspections::INSPECTIONS.iter().map(|(_, operation)| operation))
+const fn inspection(
+    inspection: Inspection,
+    id: &'static str,
+    methods: &'static [Method],
+    path: &'static str,
+    name: &'static str,
+    summary: &'static str,
+) -> Operation {
+    Operation {
+        id,
+        methods,
+        path,
+        route: needs(name, Reader),
+        summary,
+        parameters: &[DOCUMENT_FORMAT],
+        formats: DOCUMENT_FORMATS,
+        action: Action::Inspect(inspection),
+    }
 }
 
 const fn needs(name: &'static str, role: Role) -> Route {

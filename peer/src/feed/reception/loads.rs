@@ -3,7 +3,7 @@
 use annals_db::segment::Base;
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::Error;
-use annals_store::internal::is_damage;
+use annals_store::is_damage;
 
 use super::Reception;
 use crate::Result;

@@ -171,14 +171,9 @@ impl AccessControl {
         self.0.rules.load().record.token_secret[..].try_into().ok()
     }
 
-    /// Replaces the pairs of key and secret. Each is a writer on `databases`, or on all if that is `None`. The open
-    /// calls of a removed pair then end.
-    pub fn set_pairs(&self, pairs: Vec<(String, String)>, databases: Option<Vec<String>>) {
-        self.set_pairs_with_admins(pairs, Vec::new(), databases);
-    }
-
-    /// Like [`AccessControl::set_pairs`], with further pairs that are admins on `databases`.
-    pub fn set_pairs_with_admins(
+    /// Replaces the pairs of key and secret: the writers and the admins on `databases`, or on all if that is `None`. The
+    /// open calls of a removed pair then end.
+    pub fn set_pairs(
         &self,
         pairs: Vec<(String, String)>,
         admins: Vec<(String, String)>,

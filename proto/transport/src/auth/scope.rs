@@ -16,15 +16,11 @@ use crate::context::note_database;
 const LISTED_DATABASES: usize = 32;
 
 /// The databases that a request can access: all of them, or those for which its caller has the route's role.
-///
-/// The default value is [`Scope::all`], for programs written against earlier releases. A request never gets it by
-/// default.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope(Databases);
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Databases {
-    #[default]
     All,
     Granted(Arc<Principal>, Role),
     /// The request has no caller.
@@ -73,18 +69,6 @@ impl Scope {
             Databases::All | Databases::Granted(..) => Ok(()),
             Databases::None => Err(missing_caller()),
         }
-    }
-
-    /// Prefixes `key` with the name of a restricted caller. New code keys its caches by [`Caller`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn own(&self, key: &[u8]) -> Vec<u8> {
-        let name = match &self.0 {
-            Databases::Granted(principal, _) => principal.name.as_str(),
-            Databases::All | Databases::None => "",
-        };
-        // A name never contains a zero byte.
-        [name.as_bytes(), &[0], key].concat()
     }
 }
 

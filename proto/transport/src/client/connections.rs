@@ -64,24 +64,6 @@ impl Connections {
         self.with_connection(endpoint, |connection| Channel::clone(&connection.channels[0]))
     }
 
-    /// A channel to `endpoint` with room for a long stream, which `slot` then holds. Another connection is opened if
-    /// there is none.
-    ///
-    /// # Errors
-    /// As [`Connections::to`].
-    pub fn for_stream(&self, endpoint: &str, slot: &mut StreamSlot) -> Result<Channel, Error> {
-        self.with_connection(endpoint, |Connection { channels, .. }| {
-            let at = channels
-                .iter()
-                .position(|channel| Arc::strong_count(channel) <= MAX_STREAMS)
-                .unwrap_or(channels.len());
-            if at == channels.len() {
-                channels.push(Arc::new(self.connect(endpoint)?));
-            }
-            Ok(Channel::clone(slot.0.insert(channels[at].clone())))
-        })?
-    }
-
     /// A new channel to each IP address of `endpoint`, for a name that stands for several servers. They are not cached.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_wire::error::decode_status;
-use annals_wire::internal::unless_final;
+use annals_wire::unless_final;
 use annals_wire::v1::numbered_outcome::Outcome;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{Message, from_status, is_broken, to_status, v1};

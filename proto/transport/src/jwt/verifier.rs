@@ -19,7 +19,7 @@ use annals_edn::{Code, Error};
 use jsonwebtoken::Algorithm;
 use serde_json::{Map, Value};
 
-use super::{JwtConfig, JwtIssuers};
+use super::JwtConfig;
 use crate::auth::control::rejected;
 use crate::auth::{AccessControl, Claims, TokenVerifier, VerifiedToken, issuer};
 use crate::process::tasks::Tasks;
@@ -52,7 +52,7 @@ impl JwtVerifiers {
     ///
     /// # Errors
     /// [`Code::Config`] if a key is invalid, or a file cannot be used.
-    pub fn new(config: &JwtIssuers) -> Result<Self, Error> {
+    pub fn new(config: &JwtConfig) -> Result<Self, Error> {
         config.check()?;
         let all = std::iter::once(config).chain(&config.issuers);
         all.filter_map(|one| JwtVerifier::of(one).transpose()).collect::<Result<_, _>>().map(Self)
@@ -73,7 +73,7 @@ impl JwtVerifiers {
 }
 
 impl JwtVerifier {
-    /// Creates a verifier, or returns `None` if `config` has no issuer. It reads a key file at once, but does not contact
+    /// Creates a verifier, or returns `None` if `config` has no issuer. It is that of the last issuer. It reads a key file at once, but does not contact
     /// the provider, so a server can start while its provider is down.
     ///
     /// A program that uses `jsonwebtoken` with a crypto provider of its own must install it before this call. Otherwise
@@ -82,7 +82,7 @@ impl JwtVerifier {
     /// # Errors
     /// [`Code::Config`] if a key is invalid, or a file cannot be used.
     pub fn new(config: &JwtConfig) -> Result<Option<Arc<Self>>, Error> {
-        Ok(JwtVerifiers::new(&config.clone().into())?.0.pop())
+        Ok(JwtVerifiers::new(config)?.0.pop())
     }
 
     /// Loads the keys now and then periodically. It never returns; run it as a task.
@@ -90,7 +90,7 @@ impl JwtVerifier {
         self.keys.keep_fresh(self.refresh_interval).await;
     }
 
-    fn of(config: &JwtIssuers) -> Result<Option<Arc<Self>>, Error> {
+    fn of(config: &JwtConfig) -> Result<Option<Arc<Self>>, Error> {
         let Some(issuer) = config.issuer() else { return Ok(None) };
         signatures::install();
         Ok(Some(Arc::new(Self {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use annals_edn::Code;
-use annals_transport::internal::{BALANCED_HEADER, Balancing, SERVER_COUNT_HEADER, SERVER_HEADER};
+use annals_transport::{BALANCED_HEADER, Balancing, SERVER_COUNT_HEADER, SERVER_HEADER};
 use annals_transport::{Channel, Limits};
 use annals_wire::v1;
 use tonic::Request;

@@ -105,7 +105,7 @@ async fn one_connection_carries_every_kind_of_bearer_credential() {
     let (access, verifier) = (AccessControl::default(), Arc::new(LateKeys::default()));
     let (key, record) = keys::generate("app", "key:app", 0);
     install(&access, &[&record], &[]);
-    access.set_pairs(vec![("k".into(), "s".into())], None);
+    access.set_pairs(vec![("k".into(), "s".into())], Vec::new(), None);
     access.set_verifier(verifier.clone());
     let stand = start(&access).await;
     let channel = stand.anonymous();
@@ -187,7 +187,7 @@ async fn streams_end_when_a_pair_is_removed_a_key_expires_or_the_rules_go_stale(
     let access = AccessControl::new(Duration::from_secs(2));
     let stand = start(&access).await;
     let channel = stand.anonymous();
-    access.set_pairs(vec![("k".into(), "s".into())], None);
+    access.set_pairs(vec![("k".into(), "s".into())], Vec::new(), None);
     let [(key, record), (brief, mut brief_record)] =
         ["a", "b"].map(|name| keys::generate(name, "key:app", 0));
     assert_eq!(pull(&stand.anonymous(), &key, "").await, Err(Code::AccessStale));
@@ -198,7 +198,7 @@ async fn streams_end_when_a_pair_is_removed_a_key_expires_or_the_rules_go_stale(
     let paired = query(&channel, "k:s", "").await;
     let certified = query(&stand.reader(), "", "").await;
     let (lasting, expiring) = (query(&channel, &key, "").await, query(&channel, &brief, "").await);
-    access.set_pairs(vec![("k".into(), "t".into())], None);
+    access.set_pairs(vec![("k".into(), "t".into())], Vec::new(), None);
     assert_eq!(end(paired).await.message(), "the key pair is not valid");
     assert_eq!(end(expiring).await.message(), "the access key b has expired");
     assert_eq!([end(lasting).await.code(), end(certified).await.code()], [Code::AccessStale; 2]);

@@ -150,7 +150,7 @@ impl Site {
     async fn with(limits: Limits, options: &HttpOptions, configure: impl FnOnce(Server) -> Server) -> Self {
         let (access, fake, audit) =
             (AccessControl::default(), Arc::new(Fake::default()), tempfile::tempdir().unwrap());
-        access.set_pairs(vec![("app".into(), "secret".into())], None);
+        access.set_pairs(vec![("app".into(), "secret".into())], Vec::new(), None);
         let config = AuditConfig { level: AuditLevel::Writes, file: Some(audit.path().join("audit.log")) };
         let mut web = None;
         let stand = Stand::configured(limits, 4096, |server| {

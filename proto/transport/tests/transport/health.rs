@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Code;
-use annals_transport::internal::{CERTIFICATE, Condition, Conditions, Startup};
 use annals_transport::{
     Authority, ConnectOptions, Identity, Limits, Routes, Server, State, TlsIdentity, connect,
 };
+use annals_transport::{CERTIFICATE, Condition, Conditions, Startup};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
 use rustls::pki_types::ServerName;

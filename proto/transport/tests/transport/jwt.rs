@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
 use annals_transport::auth::TokenVerifier;
-use annals_transport::jwt::{JwtConfig, JwtIssuers, JwtVerifier};
+use annals_transport::jwt::{JwtConfig, JwtVerifier};
 use annals_transport::process::settings::Kind;
 use provider::{Signer, base64};
 use ring::hmac;
@@ -240,7 +240,7 @@ fn an_invalid_issuer_of_the_configuration_is_named() {
         ("name = 'b', issuer = 'B', audience_claim = ''", Some("jwt.issuers[b].audience_claim")),
     ] {
         let text = format!("issuer = '{ISSUER}'\naudiences = ['api']\nissuers = [{first}, {}]", entry(keys));
-        let error = toml::from_str::<JwtIssuers>(&text).unwrap().check().err();
+        let error = toml::from_str::<JwtConfig>(&text).unwrap().check().err();
         assert_eq!(error.as_ref().map(|error| error.details()[0].1.as_str()), field, "{keys}");
     }
 }

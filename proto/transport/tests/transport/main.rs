@@ -16,7 +16,6 @@ mod jwt;
 mod metrics_page;
 mod misbehaving;
 mod multiplex;
-mod old_paths;
 mod raw;
 mod roles;
 mod segments;

@@ -117,7 +117,7 @@ impl Stand {
     pub(crate) fn client_config(&self, files: Option<TlsFiles>) -> rustls::ClientConfig {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.ca()).unwrap()).unwrap();
-        let provider = Arc::new(annals_transport::internal::crypto_provider());
+        let provider = Arc::new(annals_transport::crypto_provider());
         let builder = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
@@ -162,7 +162,7 @@ pub(crate) async fn until<T: Display>(read: impl Fn() -> T, is_done: impl Fn(&T)
 pub(crate) fn server_config(files: &TlsFiles) -> rustls::ServerConfig {
     let chain = CertificateDer::pem_file_iter(&files.cert).unwrap().map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_file(&files.key).unwrap();
-    let provider = Arc::new(annals_transport::internal::crypto_provider());
+    let provider = Arc::new(annals_transport::crypto_provider());
     let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     builder.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap()
 }

@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use annals_db::identify::{keyword, slot_types};
-use annals_db::internal::reference_property;
+use annals_db::reference_property;
 use annals_db::{Attribute, Cardinality, Db, EntityId, Partition, ValueType};
 use annals_edn::reader::parse_uuid;
 use annals_edn::{Code, Edn, Error, Keyword, Node};

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use annals_db::SimulatedRemote;
 use annals_db::build::{SegmentSink, build_with_small_leaves};
-use annals_db::internal::SimulatedRemote;
 use annals_db::segment::{Base, Build, Hash, MemoryPort};
 use annals_db::{Db, Incarnation, Limits, Lineage, Options};
 use annals_query::policy::Policies;

@@ -8,7 +8,7 @@ use annals_db::identify::{entid, ident_text};
 use annals_db::tx::{Call, Function};
 use annals_db::{AttrId, Db, EntityId, Expansion, Functions, TxBody};
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
-use annals_query::internal::ATTRIBUTE_ID;
+use annals_query::ATTRIBUTE_ID;
 use annals_query::pull::pattern::DEFAULT_LIMIT;
 use bytes::{Buf, BufMut};
 

@@ -97,7 +97,7 @@ impl HttpConnection {
 fn trusting(profile: &Profile) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&profile.ca)?)?;
-    let provider = Arc::new(annals_transport::internal::crypto_provider());
+    let provider = Arc::new(annals_transport::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.with_root_certificates(roots))
 }

@@ -101,7 +101,7 @@ pub fn serve(pki: &Path) -> Result<()> {
 fn tls(pki: &Path) -> Result<ServerConfig> {
     let chain = CertificateDer::pem_file_iter(pki.join("server.pem"))?.collect::<Result<Vec<_>, _>>()?;
     let key = PrivateKeyDer::from_pem_file(pki.join("server.key"))?;
-    let provider = Arc::new(annals_transport::internal::crypto_provider());
+    let provider = Arc::new(annals_transport::crypto_provider());
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13])?;
     let mut config = builder.with_no_client_auth().with_single_cert(chain, key)?;
     config.alpn_protocols = vec![b"h2".to_vec()];

@@ -51,7 +51,7 @@ const KINDS: [Kind; 3] = [
             "tls.key = 'peer-1.key'",
         ],
         read: |file| {
-            annals_peer_server::ServerConfig::of(&settings::Settings::file(file)?)
+            annals_peer_server::Config::of(&settings::Settings::file(file)?)
                 .map(|config| format!("{config:?}"))
         },
     },
@@ -116,14 +116,10 @@ fn the_definitions_have_every_key_and_no_other() {
             }
             let mut known = kind.known(table);
             match table.name {
-                // `ServerConfig` reads `[loading]` separately.
-                "" => defined.retain(|name| !name.contains('.') && name != "loading"),
+                "" => defined.retain(|name| !name.contains('.')),
                 // One type reads both tables, and rejects these two keys later.
                 "jwt" => known.retain(|name| name != "name" && name != "issuers"),
                 "jwt.issuers" => known.retain(|name| defined.contains(name)),
-                // `ServerConfig` reads these separately. The test of the defaults shows that it accepts them.
-                "http" => defined.retain(|name| name != "cache_key_has_authorization"),
-                "web" => defined.retain(|name| name != "console" && !name.ends_with("idle_timeout_seconds")),
                 _ => {}
             }
             assert_eq!(defined, known, "{:?} [{}]", kind.kind, table.name);

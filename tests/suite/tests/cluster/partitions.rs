@@ -172,7 +172,7 @@ impl TransactService for Overloaded {
         let code = if attempts.len() < 3 { Code::Overloaded } else { Code::CasFailed };
         let error = Error::new(code, "busy").with(RETRY_AFTER_MS, self.0.as_millis());
         let is_final = code == Code::CasFailed && request.get_ref().resent;
-        Err(to_status(&if is_final { annals_wire::internal::as_final(error) } else { error }))
+        Err(to_status(&if is_final { annals_wire::as_final(error) } else { error }))
     }
 
     async fn transact_many(&self, _: Request<Streaming<v1::TransactManyRequest>>) -> Reply<Outcomes> {

@@ -3,7 +3,7 @@
 use annals_client::Code;
 use annals_db::{Incarnation, T};
 use annals_edn::Error;
-use annals_peer_server::cursor::token::Token;
+use annals_peer_server::api::read::cursor::token::Token;
 use annals_suite::harness::Folder;
 use annals_wire::from_status;
 use annals_wire::v1;

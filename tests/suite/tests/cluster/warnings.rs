@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use annals_client::{Bearer, Client, Code, Edn, Error, LiveOptions, Read, Walk, Warning, With};
-use annals_edn::internal::WarningCode;
+use annals_edn::WarningCode;
 use annals_edn::read_one;
 use annals_suite::harness::{Folder, errors};
 use annals_wire::v1;

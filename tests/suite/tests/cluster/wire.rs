@@ -51,7 +51,7 @@ pub(crate) async fn running_reads(admin: &Client) -> Vec<v1::RunningQuery> {
 /// A client for the web listener, which has no TLS.
 pub(crate) fn http_client() -> reqwest::Client {
     // Fails only if it is installed already.
-    let _ = annals_transport::internal::crypto_provider().install_default();
+    let _ = annals_transport::crypto_provider().install_default();
     reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client")
 }
 

@@ -4,8 +4,8 @@ use annals_db::Db;
 use annals_db::build::{Pace, SegmentSink, build_with_small_leaves};
 use annals_db::segment::{Build, Hash};
 use annals_edn::Error;
+use annals_store::Background;
 use annals_store::Store;
-use annals_store::internal::Background;
 use annals_store::parallel::in_parts;
 
 use crate::engine::IndexJob;

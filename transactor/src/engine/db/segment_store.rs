@@ -6,7 +6,7 @@ use std::time::Duration;
 use annals_db::segment::{Base, Build, Hash, Root, Segment};
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error};
-use annals_store::{Collected, Probe, Store, internal};
+use annals_store::{Collected, Probe, Store};
 use annals_transport::SegmentSource;
 use bytes::Bytes;
 
@@ -72,7 +72,7 @@ impl SegmentStore for DbEngine {
             return Box::new(hashes.iter().map(|hash| self.get(hash)));
         }
         let read = match self.store() {
-            Ok(store) => internal::serve_all(store, &Vec::from_iter(hashes.iter().copied().map(Hash))),
+            Ok(store) => annals_store::serve_all(store, &Vec::from_iter(hashes.iter().copied().map(Hash))),
             Err(error) => vec![Err(error); hashes.len()],
         };
         Box::new(read.into_iter().inspect(|read| {
@@ -85,7 +85,9 @@ impl SegmentStore for DbEngine {
     }
 
     fn put_uploaded(&self, id: u128, lease: Duration, segments: Vec<Bytes>) -> Result<(), Error> {
-        internal::Upload { id, lease }.keep(self.store()?, segments).map_err(|error| self.write_failed(error))
+        annals_store::Upload { id, lease }
+            .keep(self.store()?, segments)
+            .map_err(|error| self.write_failed(error))
     }
 
     fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
@@ -93,7 +95,7 @@ impl SegmentStore for DbEngine {
     }
 
     fn repair(&self, root: &RootHash) -> Result<(), Error> {
-        internal::repair(self.store()?, Hash(*root))
+        annals_store::repair(self.store()?, Hash(*root))
     }
 
     fn concurrency(&self) -> usize {
@@ -146,11 +148,11 @@ impl SegmentStore for DbEngine {
     fn restore_root(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
         let (store, root) = (self.store()?, Hash(*root));
         // Only the copy is published, and nothing would release a claim on any other root.
-        internal::with_complete_root(store, root, || {
+        annals_store::with_complete_root(store, root, || {
             // Writing the copy reports a segment that is not a root.
             if matches!(store.port().get(&[root])?.first().map(|it| &**it), Some(Segment::Root(..))) {
                 let source = Base::open(root, store.port())?;
-                let has_id_levels = annals_db::internal::has_id_levels(&source.root);
+                let has_id_levels = source.root.has_id_levels();
                 let needs = [
                     (source.root.words().is_some() && !self.has_word_indexes(), "word indexes", 3),
                     (has_id_levels && !self.has_id_levels(), "levels of transaction ids", 5),
@@ -176,11 +178,11 @@ impl SegmentStore for DbEngine {
         root: &RootHash,
     ) -> Result<Option<Restored>, Error> {
         let (store, root) = (self.store()?, Hash(*root));
-        internal::with_complete_root(store, root, || {
+        annals_store::with_complete_root(store, root, || {
             let loaded = Base::open(root, store.port())?;
             // With the build number of an earlier base, its claim would be released too soon.
             let is_timely =
-                internal::last_possible_base(store, root).is_some_and(|(_, t)| t >= base.covers_t);
+                annals_store::last_possible_base(store, root).is_some_and(|(_, t)| t >= base.covers_t);
             if loaded.incarnation() != incarnation
                 || loaded.root.previous != Some(Hash(base.hash))
                 || !is_timely
@@ -217,7 +219,7 @@ impl SegmentStore for DbEngine {
     ) -> Result<Option<Collected>, Error> {
         let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
         let owners = owners.iter().map(|(root, owner)| (Hash(root.hash), *owner)).collect();
-        internal::collect_around_damage(self.store()?, &roots, owners, min_age, dry_run)
+        annals_store::collect_around_damage(self.store()?, &roots, owners, min_age, dry_run)
     }
 }
 
@@ -229,7 +231,7 @@ pub(super) fn register_unless_taken(
     root: &Hash,
     register: impl Fn() -> Result<(), Error>,
 ) -> Result<(), Error> {
-    match internal::register_root(store, file, root, register) {
+    match annals_store::register_root(store, file, root, register) {
         Err(error) if error.code() == Code::Diverged && !store.is_own() => Ok(()),
         registered => registered,
     }

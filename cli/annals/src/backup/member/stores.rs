@@ -12,7 +12,7 @@ use annals_db::layout::StoreReader;
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
 use annals_store::{Kept, Location, RemoteSegments, Store, url_of};
-use annals_transactor::internal::StoppedMember;
+use annals_transactor::StoppedMember;
 
 use crate::backup::location;
 

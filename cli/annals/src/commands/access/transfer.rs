@@ -9,7 +9,7 @@ use std::io::Read;
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_transport::auth::widening::{RESTRICTIONS_VERSION, Transition, with_wildcard};
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
@@ -256,8 +256,8 @@ fn parse(bytes: Vec<u8>) -> Result<Rules, Error> {
     let invalid = |message: String| {
         Error::new(Code::InvalidArgument, message).hint("specify a file that 'annals access export' wrote")
     };
-    let decoded =
-        annals_files::text::decode(bytes, None).map_err(|error| invalid(error.message().to_owned()))?;
+    let decoded = annals_files::text::decode(bytes.into(), None)
+        .map_err(|error| invalid(error.message().to_owned()))?;
     let rules: Rules = serde_json::from_str(&decoded.text).map_err(|error| invalid(error.to_string()))?;
     if ![FORMAT_WITHOUT_DELETIONS, FORMAT].contains(&rules.format) {
         return Err(invalid(format!(

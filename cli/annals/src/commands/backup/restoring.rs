@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use annals_client::{Client, Code, Error};
 use annals_db::T;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_store::{Location, Store};
 use indicatif::HumanBytes;
 
@@ -195,7 +195,8 @@ fn read(file: &Path) -> Result<Vec<u8>, Error> {
 }
 
 fn parse(bytes: Vec<u8>) -> Result<serde_json::Value, Error> {
-    let parsed = serde_json::from_str::<serde_json::Value>(&annals_files::text::decode(bytes, None)?.text);
+    let parsed =
+        serde_json::from_str::<serde_json::Value>(&annals_files::text::decode(bytes.into(), None)?.text);
     parsed.ok().filter(|export| export["format"].is_u64()).ok_or_else(|| {
         Error::new(Code::InvalidArgument, "this is not an export of access rules")
             .hint("specify a file that 'annals access export' wrote")

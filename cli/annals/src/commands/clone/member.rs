@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use annals_client::{Code, Error};
 use annals_store::Location;
-use annals_transactor::internal::{LoggedDatabase, StoppedMember};
+use annals_transactor::{LoggedDatabase, StoppedMember};
 
 use crate::args::CloneArguments;
 use crate::backup::blocking;

@@ -67,9 +67,9 @@ pub fn start(
             let command = match kind {
                 Kind::Transactor => annals_transactor::config::Config::of(&settings).map(|_| "transactor")?,
                 _ => {
-                    let config = annals_peer_server::ServerConfig::of(&settings)?;
+                    let config = annals_peer_server::Config::of(&settings)?;
                     if index == 0 {
-                        has_console.set(config.web_console);
+                        has_console.set(config.web.console);
                     }
                     "peer-server"
                 }

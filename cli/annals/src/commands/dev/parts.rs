@@ -46,9 +46,8 @@ pub async fn start(
     let peer = config::peers(layout, 1, &options.listen, &[member.address])?.remove(0);
     let (settings, _) =
         overrides.apply(Kind::PeerServer, &peer.config, budget, web.flags(0, &peer.config)?)?;
-    let mut complete = annals_peer_server::ServerConfig::of(&settings)?;
-    let has_console = complete.web_console;
-    let peer = &mut complete.core;
+    let mut peer = annals_peer_server::Config::of(&settings)?;
+    let has_console = peer.web.console;
     // This process logs to the user's terminal, which should not show audit records by default.
     for audit in [&mut transactor.audit, &mut peer.audit] {
         if *audit == AuditConfig::default() {
@@ -62,7 +61,7 @@ pub async fn start(
     // The configured port may be 0.
     peer.transactors = vec![transactor.local_addr().to_string()];
     let transactions = transactor.local_transactions(&TlsIdentity::load(peer.tls_files())?)?;
-    let server = PeerServer::start_configured(complete).await?;
+    let server = PeerServer::start(peer).await?;
     server.commit_through(transactions);
     Ok(Parts { transactor, server, has_console, _last_spans })
 }

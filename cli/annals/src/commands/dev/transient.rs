@@ -43,8 +43,7 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     if let Some(generated) = &generated {
         sets.extend(generated.sets(&settings)?);
     }
-    let complete = annals_peer_server::ServerConfig::of(&settings.with_flags(Kind::PeerServer, &sets)?)?;
-    let mut peer = complete.core.clone();
+    let mut peer = annals_peer_server::Config::of(&settings.with_flags(Kind::PeerServer, &sets)?)?;
     let _shared = SharedCache::new(peer.caches().memory_bytes);
     let _last_spans = traces::start(&peer.tracing, "annals-peer-server")?;
     let transactor = process::start(&transactor_of(&peer)?).await?;
@@ -53,9 +52,7 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
         peer.transactors = vec![transactor.local_addr().to_string()];
         create_databases(&peer).await?;
         let ready = |server: &PeerServer| announce(&peer, server, generated.as_ref());
-        let mut complete = complete;
-        complete.core = peer.clone();
-        annals_peer_server::server::run_configured(complete, stop, ready).await
+        annals_peer_server::server::run(peer.clone(), stop, ready).await
     };
     let outcome = tokio::select! {
         outcome = served => outcome,

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use annals_transport::TlsIdentity;
 use annals_transport::auth::identity::Principal;
-use annals_transport::internal::remaining_ca_validity;
+use annals_transport::remaining_ca_validity;
 use annals_transport::tls::certificate::Facts;
 
 use super::examined::ExaminedProcess;

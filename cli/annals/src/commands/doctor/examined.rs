@@ -6,7 +6,7 @@ use std::time::Duration;
 use annals_client::{Bearer, Profile};
 use annals_edn::Error;
 use annals_peer_server::config::Web;
-use annals_transactor::internal::{MovedMember, pending_moves};
+use annals_transactor::{MovedMember, pending_moves};
 use annals_transport::machine_name;
 use annals_transport::process::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
@@ -45,9 +45,7 @@ impl ExaminedProcess {
                 let config = annals_transactor::config::Config::of(settings)?;
                 config.of_host(&machine_name().unwrap_or_default()).map(transactor)
             }
-            Kind::PeerServer => {
-                annals_peer_server::ServerConfig::of(settings).map(|config| peer_server(config.core))
-            }
+            Kind::PeerServer => annals_peer_server::Config::of(settings).map(peer_server),
             Kind::Profile => Profile::of(settings).and_then(client),
         }
     }

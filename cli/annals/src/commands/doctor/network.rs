@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_edn::{Code, Error, Kind};
-use annals_transactor::internal::MovedMember;
+use annals_transactor::MovedMember;
 use annals_transport::{Channel, ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};

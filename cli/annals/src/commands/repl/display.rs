@@ -4,7 +4,7 @@ use std::io::Result;
 
 use annals_client::answer::Shape;
 use annals_client::{Edn, Error, Report, Row};
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_wire::v1;
 
 use crate::args::Format;

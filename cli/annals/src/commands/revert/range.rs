@@ -8,7 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use annals_client::With;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Error, Kind};
 
 use super::constraints::{AddedConstraints, open_suspensions, restore, suspend};

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use annals_db::internal::Scratch;
+use annals_db::Scratch;
 use annals_db::segment::Hash;
 use annals_db::segment::port::missing;
 use annals_edn::Error;

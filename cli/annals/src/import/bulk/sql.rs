@@ -5,8 +5,8 @@ use annals_db::form::form_ref;
 use annals_db::segment::Base;
 use annals_db::{Batch, Columns, Db, Range};
 use annals_edn::{Code, Edn, Error};
-use annals_sql::internal::{SpooledRows, add_checksums};
 use annals_sql::{Attribute, Checksum, Import};
+use annals_sql::{SpooledRows, add_checksums};
 
 use super::{Load, Target, declined, finish};
 use crate::import::parallel::in_order;

@@ -10,7 +10,7 @@ use annals_db::segment::{Base, Hash};
 use annals_db::{Actor, Limits};
 use annals_edn::{Error, Kind, read_one};
 use annals_store::standalone::Standalone;
-use annals_store::{CachedPort, Caches, Location, RemoteSegments, internal};
+use annals_store::{CachedPort, Caches, Location, RemoteSegments};
 use annals_wire::db::limits_from_wire;
 use bytes::Bytes;
 use ring::rand::{SystemRandom, generate};
@@ -82,7 +82,7 @@ impl<'a> Target<'a> {
                 let info = self.client.checkpoint(self.database, INDEX_TIMEOUT).await?;
                 let root = info.root_hash[..].try_into().ok().filter(|_| info.root_t == info.t).map(Hash);
                 // Another attempt writes the same indexes, so it uploads only the segments that are missing.
-                evaluation.build = internal::LOAD_BUILDS + info.t;
+                evaluation.build = annals_store::LOAD_BUILDS + info.t;
                 let leader = load(self.client, self.database, Bytes::new(), DEFAULT_TIMEOUT).await?;
                 evaluation.limits = leader.limits.as_ref().map_or(evaluation.limits, limits_from_wire);
                 evaluation.now_ms = leader.now_ms;
@@ -95,7 +95,7 @@ impl<'a> Target<'a> {
                     generate(&SystemRandom::new()).map_err(|_| declined("there are no random numbers"))?;
                 evaluation.build = u64::from_le_bytes(random.expose());
                 evaluation.now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-                let (root, stored) = internal::base_of_load(&mut store.log(self.database)?)?;
+                let (root, stored) = annals_store::base_of_load(&mut store.log(self.database)?)?;
                 Ok::<_, Error>((root, stored, store.is_remote()))
             })?,
         };
@@ -113,7 +113,7 @@ impl<'a> Target<'a> {
 
     /// Stores the segments of `loaded` that are in `scratch`, and makes it the state of the database.
     pub(super) async fn publish(&self, loaded: &Base, scratch: &Arc<TemporaryFile>) -> Result<(), Error> {
-        let mut new = block_in_place(|| internal::reachable(&**loaded.port(), loaded.hash))?;
+        let mut new = block_in_place(|| annals_store::reachable(&**loaded.port(), loaded.hash))?;
         new.retain(|hash| scratch.size(hash).is_some());
         let bytes = new.iter().filter_map(|hash| scratch.size(hash)).sum();
         let bar = Progress::start(
@@ -135,7 +135,7 @@ impl<'a> Target<'a> {
             Place::Store(location) => {
                 let stored = |hash: &Hash| scratch.segment(hash).inspect(|it| bar.inc(it.len() as u64));
                 block_in_place(|| {
-                    internal::load(&mut open(location)?.log(self.database)?, loaded, &new, &stored)
+                    annals_store::load(&mut open(location)?.log(self.database)?, loaded, &new, &stored)
                 })?;
             }
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 use annals_client::{Edn, TxId};
 use annals_edn::reader::Forms;
 use annals_edn::{Code, Error, Node, read_one};
-use annals_files::internal::{Content, decoded};
+use annals_files::Content;
 use flate2::read::MultiGzDecoder;
 
 use crate::args::{FileFormat, ImportArguments};
@@ -73,8 +73,8 @@ pub fn open(path: &Path, arguments: &ImportArguments) -> Result<Opened, Error> {
         ascii.is_none() && std::str::from_utf8(start).err().is_none_or(|it| it.error_len().is_none());
     let content = if !is_utf8 || arguments.encoding.is_some() {
         let text = unpack(path, read_rest(path, &head, rest)?)
-            .and_then(|file| decoded(file.bytes, arguments.encoding.as_deref()));
-        copy(path, text.map_err(|error| prefixed(path.display(), &error))?.as_bytes())?
+            .and_then(|file| annals_files::text::decode(file.bytes, arguments.encoding.as_deref()));
+        copy(path, text.map_err(|error| prefixed(path.display(), &error))?.text.as_bytes())?
     } else if is_packed {
         copy(path, MultiGzDecoder::new(head.chain(rest)))?
     } else if is_file {

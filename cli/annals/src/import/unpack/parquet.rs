@@ -5,9 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use annals_edn::internal::widened;
+use annals_edn::widened;
 use annals_edn::{Code, Edn, Error};
-use annals_files::internal::Spool;
+use annals_files::Spool;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bigdecimal::BigDecimal;

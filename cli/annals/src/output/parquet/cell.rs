@@ -7,7 +7,7 @@
 
 use std::io::{self, Read, Write};
 
-use annals_edn::internal::widened;
+use annals_edn::widened;
 use annals_edn::{Edn, Node};
 
 use crate::output::json::to_json;

@@ -2,7 +2,7 @@
 
 use super::excisions::with_word;
 use super::*;
-use crate::internal::SimulatedRemote;
+use crate::SimulatedRemote;
 use crate::tests::attribute;
 
 const LEAVES: NodeLimits = NodeLimits { rows: 64, weight: 4096, children: 64 };

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::contents::Contents;
 use super::*;
+use crate::SimulatedRemote;
 use crate::datoms::split_mix::split_mix;
-use crate::internal::SimulatedRemote;
 use crate::layout;
 
 const LEAVES: NodeLimits = NodeLimits { rows: 32, weight: 4096, children: 64 };

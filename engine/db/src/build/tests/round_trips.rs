@@ -4,8 +4,8 @@ use std::ops::Bound;
 
 use super::*;
 use crate::datoms::range::Direction;
-use crate::internal::{SimulatedRemote, overlapped, to_the_end};
 use crate::{Code, Column};
+use crate::{SimulatedRemote, overlapped, to_the_end};
 
 const ENTITIES: u64 = 2_400;
 /// Far fewer segments than a read needs.

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 
 use super::*;
-use crate::internal::{Succession, leaves_of};
 use crate::segment::SegmentPort;
+use crate::{Succession, leaves_of};
 
 const ENTITIES: u64 = 1_200;
 

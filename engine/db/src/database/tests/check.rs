@@ -7,13 +7,13 @@ use smallvec::SmallVec;
 use super::model::{Model, viewed};
 use super::random::{Random, attrs, entity, range, value};
 use crate::database::filtered_scan::tests::check_from_both_ends;
-use crate::internal::{LogSelection, Transactions, scan_in_any_order, scan_log};
 use crate::schema::bootstrap::attr;
 use crate::tests::{datoms_of, rows};
 use crate::{
     AttrId, Batch, Column, Columns, Datom, Db, Dense, Direction, EntityId, Index, Key, Point, Range, T,
     Value, ValueType, View,
 };
+use crate::{LogSelection, Transactions, scan_in_any_order, scan_log};
 
 pub(super) fn everything(db: &Db, model: &Model, view: View, random: &mut Random, context: &str) {
     let (db, model) = viewed(db, model, view);

@@ -9,13 +9,13 @@ use annals_seeds::seeds;
 
 use super::random::{Random, Walk, attrs, entity, range, value};
 use crate::database::restriction::Restriction;
-use crate::internal::{LogSelection, Transactions, scan_in_any_order, scan_log};
 use crate::reads::Recorder;
 use crate::schema::bootstrap::attr;
 use crate::{
     AttrId, Batch, Column, Columns, Datom, Db, Direction, EntityId, Index, Key, Options, Point, Probe, Range,
     Result, Scan, T, Value, View,
 };
+use crate::{LogSelection, Transactions, scan_in_any_order, scan_log};
 
 /// The arguments of the reads. The datom is often one of the next transaction.
 struct Question {

@@ -115,13 +115,6 @@ impl Leaf {
         self.t.copy_into(rows, out);
     }
 
-    /// Appends the t ended of `rows`; nothing in a current tree.
-    pub fn ended_into(&self, rows: Rows<usize>, out: &mut Vec<u64>) {
-        if let Some(ended) = &self.ended {
-            ended.copy_into(&Selection::Range(rows), out);
-        }
-    }
-
     /// Splits `rows` into parts of one attribute, and calls `visit` with its code and the positions in its stream.
     #[inline]
     fn each_stream(&self, rows: &Selection<'_>, mut visit: impl FnMut(usize, &Selection<'_>)) {

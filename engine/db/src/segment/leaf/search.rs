@@ -79,13 +79,6 @@ impl Leaf {
         gallop(rows, |i| self.e(i) < e)
     }
 
-    /// The first row of `rows` whose value is not below `v`; `rows` must be ascending by value (one attribute's rows of
-    /// an AVET leaf, one `[e a]` of the others). Gallops.
-    #[must_use]
-    pub fn seek_v(&self, rows: Rows<usize>, v: &ValueRef<'_>) -> usize {
-        gallop(rows, |i| self.cmp_value(i, v, false).is_lt())
-    }
-
     /// The number of rows before `edge`. O(log n).
     #[must_use]
     pub fn position(&self, edge: &Edge<'_>) -> usize {

@@ -8,9 +8,9 @@ use crate::build::build_within;
 use crate::build::levels::LevelPolicy;
 use crate::build::writer::NodeLimits;
 use crate::datoms::split_mix;
-use crate::internal::{Attempts, SimulatedRemote};
 use crate::segment::{Base, Build, MemoryPort};
 use crate::tests::PortSink;
+use crate::{Attempts, SimulatedRemote};
 
 const SCHEMA: &str = "[
   {:db/ident :n/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}

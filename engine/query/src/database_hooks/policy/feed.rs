@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::internal::{overlapped, ranges_ahead};
 use annals_db::{
     Actor, AttrId, Attribute, Batch, Columns, Datom, Db, EntityId, Keyword, Range, T, TxBody, Value,
 };
+use annals_db::{overlapped, ranges_ahead};
 use annals_edn::{Edn, Error};
 use rustc_hash::FxHashSet;
 

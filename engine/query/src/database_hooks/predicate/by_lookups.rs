@@ -9,8 +9,8 @@ mod bind;
 use std::cmp::Ordering;
 use std::ops::{Bound, Range as Rows};
 
-use annals_db::internal::{overlapped, to_the_end};
 use annals_db::{AttrId, Batch, Column, Columns, Db, EntityId, Index, Key, Range, Value, ValueRef};
+use annals_db::{overlapped, to_the_end};
 use annals_edn::Error;
 use smallvec::SmallVec;
 

@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use annals_db::internal::unless_missed;
 use annals_db::range::BATCH_ROWS;
+use annals_db::unless_missed;
 use annals_db::{Batch, Column, Columns, Supervisor, Value};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use annals_db::Db;
 use annals_db::bootstrap::attr;
-use annals_db::internal::log_size;
+use annals_db::log_size;
 use annals_edn::Error;
 
 use super::rounded::Statistic;

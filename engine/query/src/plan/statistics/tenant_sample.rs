@@ -6,8 +6,8 @@
 
 use std::ops::Bound;
 
-use annals_db::internal::unless_missed;
 use annals_db::range::Key;
+use annals_db::unless_missed;
 use annals_db::{
     AttrId, Attribute, Batch, Cardinality, Columns, CompactSort, Db, Direction, EntityId, Index, Range,
     Value, ValueType,

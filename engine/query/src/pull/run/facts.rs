@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use annals_db::internal::{attempt_has_missed, overlapped};
 use annals_db::{AttrId, Column};
+use annals_db::{attempt_has_missed, overlapped};
 use annals_edn::Error;
 
 use super::super::layout::PatternLevel;

@@ -1,6 +1,6 @@
 //! Sorts the entities that a collection refers to, before its limit applies.
 
-use annals_db::internal::overlapped;
+use annals_db::overlapped;
 use annals_db::{Cardinality, Column};
 use annals_edn::{Code, Error};
 

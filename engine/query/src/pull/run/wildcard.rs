@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use annals_db::internal::scan_entities;
+use annals_db::scan_entities;
 use annals_db::{AttrId, Attribute, Cardinality, Column, Columns, ValueRef};
 use annals_edn::{Edn, Error, Node};
 use rustc_hash::FxHashMap;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use annals_db::internal::to_the_end;
+use annals_db::to_the_end;
 use annals_db::{
     AttrId, Batch, Column, Columns, Db, EntityId, Index, Key, Range, Value, ValueRef, ValueType,
 };

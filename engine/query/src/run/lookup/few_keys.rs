@@ -5,7 +5,7 @@
 
 use annals_db::bootstrap::attr;
 use annals_db::database::Restriction;
-use annals_db::internal::unrecorded;
+use annals_db::unrecorded;
 use annals_db::{Attribute, Cardinality, Column, Db, Dense, EntityId, Index, PackedColumn, Value, ValueType};
 use smallvec::SmallVec;
 

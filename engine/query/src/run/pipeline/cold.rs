@@ -3,7 +3,7 @@
 //! A batch of ascending entities needs only one or two new leaves of an attribute. A step that fetches therefore gets
 //! larger batches, and lookups of the same entities are fetched together. None of this runs before the first fetch.
 
-use annals_db::internal::{Attempts, fetches_started, overlapped};
+use annals_db::{Attempts, fetches_started, overlapped};
 use annals_db::{AttrId, Column, Db};
 
 use super::RunningPipeline;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use annals_db::SearchScope;
 use annals_db::database::Match;
-use annals_db::internal::SearchScope;
 use annals_db::{Column, Db, EntityId, Value, ValueRef, ValueType};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;

@@ -3,12 +3,12 @@
 use std::ops::Bound;
 
 use annals_db::PackedColumn::Plain;
-use annals_db::internal::{RangesAhead, ranges_ahead, scan_in_any_order, to_the_end};
 use annals_db::range::PackedBatch;
 use annals_db::{
     AttrId, Column, Columns, Db, Decimal, Direction, EntityId, Index, PackedColumn, Scan, T, Value, ValueRef,
     ValueType,
 };
+use annals_db::{RangesAhead, ranges_ahead, scan_in_any_order, to_the_end};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 

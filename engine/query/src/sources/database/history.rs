@@ -2,8 +2,8 @@
 
 use std::ops::{Bound, RangeInclusive};
 
-use annals_db::internal::{LogSelection, Transactions, never_retracts, scan_in_any_order, scan_log};
 use annals_db::{Attribute, Db, EntityId, Range, T, Value};
+use annals_db::{LogSelection, Transactions, never_retracts, scan_in_any_order, scan_log};
 use annals_edn::Error;
 
 use super::cursor::{DatabaseCursor, Residual, SingleBatch};

@@ -1,6 +1,6 @@
 //! Attaches rules to a query, and resolves every rule call.
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Symbol};
 

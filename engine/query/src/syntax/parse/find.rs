@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 
 use super::names::Names;

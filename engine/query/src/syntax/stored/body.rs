@@ -2,7 +2,7 @@
 //! arguments.
 
 use annals_db::Db;
-use annals_edn::internal::counted;
+use annals_edn::counted;
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 

@@ -3,9 +3,9 @@
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use annals_db::internal::{in_series, to_the_end};
 use annals_db::segment::{Build, SegmentPort};
 use annals_db::{Batch, Columns, Db, Incarnation, Keyword, Options, Range, ValueRef};
+use annals_db::{in_series, to_the_end};
 
 use super::*;
 use crate::remote_segments::Name;

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use annals_db::internal::{Loader, Scratch};
 use annals_db::segment::{Base, Hash};
 use annals_db::{Context, Limits, NoFunctions};
+use annals_db::{Loader, Scratch};
 use annals_edn::{Code, Error, read_one};
 
 use super::hooked::{Call, Hooked};
@@ -15,9 +15,9 @@ use super::restores::{numbered, process};
 use super::{append, note, notes_in, shop};
 use crate::backend::Backend;
 use crate::backend::memory::Memory;
-use crate::internal::{base_of_load, load};
 use crate::standalone::{Appended, Log};
 use crate::{CachedPort, Caches, Result};
+use crate::{base_of_load, load};
 
 #[derive(Default)]
 struct Segments(Mutex<HashMap<Hash, Vec<u8>>>);

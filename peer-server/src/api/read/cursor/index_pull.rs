@@ -2,9 +2,9 @@
 
 use annals_edn::{Code, Error, read_one};
 use annals_peer::db::{Db, Index};
-use annals_peer::query::internal::{PullBatches, pattern_warnings};
 use annals_peer::query::{IndexPull, Pattern, Pull};
-use annals_results::internal::reported;
+use annals_peer::query::{PullBatches, pattern_warnings};
+use annals_results::reported;
 use annals_wire::v1;
 
 use super::chunks::{Batch, Cells, Chunks};

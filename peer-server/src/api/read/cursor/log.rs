@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use annals_peer::db::internal::LogAhead;
+use annals_peer::db::LogAhead;
 use annals_peer::db::{AttrId, Datom, Db, EntityId, T, TxBody, Value};
 use annals_peer::query::policy::FeedReader;
 use annals_wire::db::DatomChunk;

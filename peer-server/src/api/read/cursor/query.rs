@@ -9,16 +9,16 @@ use annals_edn::{Code, Edn, Error};
 use annals_peer::db::Db;
 use annals_peer::query::ast::Input;
 use annals_peer::query::functions::Function;
-use annals_peer::query::internal::{
-    PullBatches, bound_page, next_rows, pattern_warnings, query_warnings, with_all_rows, with_limit,
-};
 use annals_peer::query::{
     Argument, Datum, Explanation, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits, Resources,
     RowBatch, Rows, Shaper, Timer,
 };
-use annals_results::internal::{prepared_header, reported};
+use annals_peer::query::{
+    PullBatches, bound_page, next_rows, pattern_warnings, query_warnings, with_all_rows, with_limit,
+};
 pub use annals_results::queries::entities;
 use annals_results::queries::{self, is_main, prepare, text_of, too_few};
+use annals_results::{prepared_header, reported};
 use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1::query_input::Input as Given;

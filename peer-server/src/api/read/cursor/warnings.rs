@@ -1,7 +1,7 @@
 //! Reports the likely mistakes in a read.
 
 use annals_peer::query::Argument;
-use annals_results::internal::{locate_observed, reported};
+use annals_results::{locate_observed, reported};
 use annals_wire::v1;
 
 use super::places::Texts;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use annals_peer::Database;
 use annals_peer::db::{Db, TxBody};
-use annals_transactions::internal::note_truncated;
+use annals_transactions::note_truncated;
 use annals_transactions::serializable::{Cause, Snapshot, TokenSeal};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error_location::in_field;

@@ -26,9 +26,6 @@ pub struct Details {
 impl Details {
     /// `None` for the pages, which are not part of the API.
     pub fn of(operation: &Operation) -> Option<Details> {
-        if let Some(inspection) = Inspection::of(operation) {
-            return Some(Details::of_inspection(inspection));
-        }
         let write = |outcome| {
             Details::new("Transactions", "Report", outcome).with(
                 json!({ "data": [{ "label/name": "Night Owl" }] }),
@@ -39,6 +36,7 @@ impl Details {
         Some(match operation.action {
             Action::Index | Action::Page | Action::Asset => return None,
             Action::Read(read) => Details::of_read(read),
+            Action::Inspect(inspection) => Details::of_inspection(inspection),
             Action::Transact => {
                 Details { response: "CommitReport", ..write("The transaction is committed.") }
             }

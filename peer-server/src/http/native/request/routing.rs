@@ -38,7 +38,7 @@ impl Target {
 pub fn operation(head: &Head) -> Result<&'static Operation> {
     let path = path_of(head);
     let method = if is_get(head) { Method::GET } else { head.method.clone() };
-    let at_path = || operations::all().filter(|operation| matches(operation.path, path));
+    let at_path = || operations::OPERATIONS.iter().filter(|operation| matches(operation.path, path));
     if let Some(operation) = at_path().find(|operation| operation.methods.contains(&method)) {
         return Ok(operation);
     }
@@ -59,7 +59,7 @@ pub fn not_found(path: &str) -> Error {
 
 /// The path of the operation whose last segment is closest to that of `path`.
 fn similar(path: &str) -> Option<&'static str> {
-    let paths = || operations::all().map(|operation| operation.path);
+    let paths = || operations::OPERATIONS.iter().map(|operation| operation.path);
     let found = nearest(last_segment(path), paths().map(last_segment).filter(|name| !is_variable(name)))?;
     paths().find(|known| last_segment(known) == found)
 }

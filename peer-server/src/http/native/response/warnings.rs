@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use annals_edn::Edn;
 use annals_transport::front_end::Response;
-use annals_wire::internal::warning_as_error;
 use annals_wire::v1;
+use annals_wire::warning_as_error;
 use futures_util::StreamExt;
 use http::HeaderName;
 

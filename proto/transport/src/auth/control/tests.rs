@@ -119,7 +119,7 @@ fn a_token_is_verified_once_for_each_set_of_signing_keys() {
 fn stale_rules_stop_every_client_except_an_admin_certificate_in_a_recovery() {
     let (access, _) = with_tokens(AccessControl::new(Duration::from_secs(3_600)));
     let (key, record) = keys::generate("app", "key:app", 0);
-    access.set_pairs_with_admins(Vec::new(), vec![("k".into(), "s,1".into())], None);
+    access.set_pairs(Vec::new(), vec![("k".into(), "s,1".into())], None);
     install(&access, &[record], &[grant("key:app", Admin, &[], ""), grant("jwt:*", Admin, &[], "")]);
     let outcomes = |path| {
         let bearers = [key.as_str(), "ann.{}", "k:s,1"].map(|text| bearer(&access, text));
@@ -166,7 +166,7 @@ fn every_kind_of_caller_is_forwarded_with_the_rights_of_the_receiver() {
     let [sender, receiver] = [with_tokens(AccessControl::default()).0, AccessControl::default()];
     install(&sender, &records, &grants);
     install(&receiver, &records, &grants);
-    sender.set_pairs(vec![("k".into(), "s".into())], Some(vec!["shop".into()]));
+    sender.set_pairs(vec![("k".into(), "s".into())], Vec::new(), Some(vec!["shop".into()]));
     sender.allow_anonymous();
     let node = permit(&receiver, certificate(&receiver, "node/peer-1"), TRANSACT).caller().clone();
     let principals = [&key, "ann.{\"org\" [1 \"é\"]}", "k:s"].map(|text| bearer(&sender, text));

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 
 use super::key_set::Key;
 use super::source::{self, Source};
-use crate::jwt::issuers::JwtIssuers;
+use crate::jwt::config::JwtConfig;
 
 /// The minimum time between the loads that requests cause. Anyone can send a token with an unknown key.
 const MIN_DEMAND_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ struct Loads {
 
 impl KeyStore {
     /// Reads a file at once, and fails if it has no usable key.
-    pub(super) fn new(config: &JwtIssuers, source: Source) -> Result<Arc<Self>, Error> {
+    pub(super) fn new(config: &JwtConfig, source: Source) -> Result<Arc<Self>, Error> {
         let invalid = |cause: String| {
             Error::new(Code::Config, format!("cannot use the JWT keys in {cause}"))
                 .hint("save the document at the provider's jwks_uri to this file")

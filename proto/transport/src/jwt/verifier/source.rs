@@ -11,7 +11,7 @@ use http::Uri;
 use reqwest::redirect::{Attempt, Policy};
 
 use super::key_set::{self, Key};
-use crate::jwt::issuers::{JwtIssuers, is_loopback, secure_url};
+use crate::jwt::config::{JwtConfig, is_loopback, secure_url};
 use crate::telemetry::https::{self, Failure};
 
 /// The time limit for loading the keys, including discovery. A request with an unknown key waits this long at most.
@@ -28,7 +28,7 @@ pub(super) enum Source {
 }
 
 impl Source {
-    pub(super) fn new(config: &JwtIssuers) -> Result<Self, Error> {
+    pub(super) fn new(config: &JwtConfig) -> Result<Self, Error> {
         if let Some(file) = &config.jwks_file {
             return Ok(Self::File(file.clone()));
         }

@@ -48,27 +48,6 @@ impl Value {
             }
         }
     }
-
-    /// Removes a key such as `tls.cert`, or a whole table.
-    fn remove(&mut self, key: &str) {
-        let Value::Table(table) = self else { return };
-        match key.split_once('.') {
-            None => drop(table.remove(key)),
-            Some((first, rest)) => table.get_mut(first).into_iter().for_each(|inner| inner.remove(rest)),
-        }
-    }
-}
-
-impl Settings {
-    /// Like [`Settings::read`], as if `keys` were not set, because another type reads them.
-    ///
-    /// # Errors
-    /// As [`Settings::read`].
-    pub fn read_without<T: DeserializeOwned>(&self, keys: &[&str]) -> Result<T, Error> {
-        let mut merged = self.merged()?;
-        keys.iter().for_each(|key| merged.remove(key));
-        T::deserialize(merged).map_err(|cause| self.locate::<T>(&cause))
-    }
 }
 
 /// A deserialization error and the key that caused it.

@@ -61,11 +61,11 @@ async fn the_audit_log_has_writes_and_denials_under_their_final_route_and_reques
 async fn a_signature_is_verified_with_each_secret_of_its_key() {
     let site = Site::start().await;
     let pairs = |secrets: &[&str]| secrets.iter().map(|secret| ("a/b".into(), (*secret).into())).collect();
-    site.access.set_pairs(pairs(&["old", "new"]), None);
+    site.access.set_pairs(pairs(&["old", "new"]), Vec::new(), None);
     let client = site.client(Version::HTTP_2, None);
     let signed = |token: &str| outcome(client.get("/t/read").header("token", token));
     assert_eq!([signed("a/b old").await, signed("a/b new").await], ["200 pair:a/b 0"; 2]);
-    site.access.set_pairs(pairs(&["new"]), None);
+    site.access.set_pairs(pairs(&["new"]), Vec::new(), None);
     for token in ["a/b old", "other new", "other no secret"] {
         assert_eq!(signed(token).await, "401 UNAUTHENTICATED: the key pair is not valid [reason request_id]");
     }

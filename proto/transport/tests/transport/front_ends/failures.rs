@@ -112,7 +112,7 @@ async fn lapsed_rights_abort_a_stream_and_leave_a_rerouted_write_unknown() {
         let events = client.send("/t/events/ticks").await;
         let write = tokio::spawn(outcome(client.get("/t/read/write?wait").bearer_auth(PAIR)));
         site.running(2).await;
-        site.access.set_pairs(Vec::new(), None);
+        site.access.set_pairs(Vec::new(), Vec::new(), None);
         assert!(!received(events).await.1);
         assert!(write.await.unwrap().starts_with("503 UNKNOWN_OUTCOME"));
         site.counted("t/events", "UNAUTHENTICATED", 1).await;

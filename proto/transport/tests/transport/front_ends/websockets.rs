@@ -198,7 +198,7 @@ async fn revocation_stops_the_service_of_a_client_that_does_not_read() {
     let mut socket = authenticated(&site, "").await;
     socket.send(BINARY, b"flood").await;
     socket.message().await;
-    site.access.set_pairs(Vec::new(), None);
+    site.access.set_pairs(Vec::new(), Vec::new(), None);
     site.running(0).await;
     assert_eq!(error_of(socket).await, "UNAUTHENTICATED");
 }

@@ -21,17 +21,14 @@ const LAYERS: &[(&str, &str)] = &[
     ("engine/live", "rows < answer < subject < evaluate < explain < registry"),
     (
         "proto/transport",
-        "crypto < context < auth < telemetry < process < audit < jwt < tls < client < front_end < server < compat",
+        "crypto < context < auth < telemetry < process < audit < jwt < tls < client < front_end < server",
     ),
     (
         "transactor",
         "encoding < clock < machine < raft < config < engine < replica < intake < group < health < feed < \
          indexing < membership < service < node < simulation",
     ),
-    (
-        "peer-server",
-        "config < flags < scheduler < activity < forward < api < grpc < http < metrics < server < compat",
-    ),
+    ("peer-server", "config < flags < scheduler < activity < forward < api < grpc < http < metrics < server"),
     (
         "cli/files",
         "spool < messages < record < spelling < reading < text < json < cell < schema < names < sheet < workbook < source < \

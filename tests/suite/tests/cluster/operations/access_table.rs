@@ -264,7 +264,11 @@ async fn every_operation_is_permitted_exactly_as_the_table_says() {
     }
     assert!(wrong.is_empty(), "{} wrong outcomes:\n{}", wrong.len(), wrong.join("\n"));
     assert_eq!(listed, method_names().into_iter().collect(), "every operation needs a row");
-    let between_nodes = annals_transport::auth::access::between_nodes;
+    let between_nodes = |path: &str| {
+        annals_transport::auth::routes::find(path).is_some_and(|route| {
+            route.access == annals_transport::auth::routes::Access::Needs(annals_transport::Role::Node)
+        })
+    };
     for method in listed.iter().filter(|method| !between_nodes(&format!("/{method}"))) {
         assert!(served.iter().any(|name| method.ends_with(name)), "nobody could call {method}");
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use annals_client::{Client, Profile};
-use annals_peer_server::{PeerServer, ServerConfig};
+use annals_peer_server::PeerServer;
 use annals_suite::harness::{Folder, PATIENCE};
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
@@ -91,8 +91,8 @@ impl Cluster {
              health_listen = '{probe}'\ndatabases = ['*']\n{store}{tls}{peer_tables}"
         );
         let settings = Settings::file(folder.write("peer.toml", text).as_ref()).expect("a file");
-        let config = ServerConfig::of(&settings).expect("a configuration");
-        let peer = PeerServer::start_configured(config).await.expect("a peer server");
+        let config = annals_peer_server::Config::of(&settings).expect("a configuration");
+        let peer = PeerServer::start(config).await.expect("a peer server");
         peer.ready().await.expect("it follows");
         let admin = Identity::client(CLUSTER, "admin", &[Role::Admin]).expect("a name");
         let admin = authority.issue(&admin, &[], folder.path(), "admin").expect("a certificate");

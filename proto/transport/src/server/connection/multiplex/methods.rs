@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
-use annals_wire::internal::Encode;
+use annals_wire::Encode;
 use annals_wire::v1::query_service_server::QueryService;
 use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{Message, to_status};

@@ -273,7 +273,7 @@ impl Caller {
     fn new(cluster: &Cluster, url: &str, files: Option<&TlsFiles>, credential: Option<&str>) -> Caller {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(&cluster.admin.ca).expect("the CA")).expect("a CA");
-        let provider = Arc::new(annals_transport::internal::crypto_provider());
+        let provider = Arc::new(annals_transport::crypto_provider());
         let config =
             rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.expect("TLS 1.3").with_root_certificates(roots);
