@@ -9,7 +9,6 @@ use annals_db::{AttrId, Db};
 use annals_edn::{Edn, Keyword, Node};
 use annals_query::Explanation;
 use annals_query::ast::FindShape;
-use annals_query::has_windows;
 
 use crate::Result;
 use crate::answer::Answer;
@@ -63,7 +62,7 @@ fn why_unsliced(
     let query = &prepared.checked().query;
     Some(match prepared.partitioning_column() {
         None if query.aggregates() => ("aggregate", "it has an aggregate"),
-        None if has_windows(query) => ("aggregate", "it has a window"),
+        None if query.has_windows() => ("aggregate", "it has a window"),
         None if query.limit.is_some() || query.offset > 0 => ("limit", "it has a limit or an offset"),
         None if !query.order_by.is_empty() => ("order", "it has :order-by"),
         None if matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple) => {

@@ -182,10 +182,10 @@ impl Prepared {
     pub fn is_simple(&self) -> bool {
         let query = &self.checked().query;
         let mut is_simple = query.rules.is_empty();
-        visit_clauses(&query.clauses, &mut |clause| {
-            if let Clause::Predicate(call) | Clause::Function(call, _) = clause {
-                is_simple &= call.function.is_cheap();
-            }
+        visit_clauses(&query.clauses, &mut |clause| match clause {
+            Clause::Predicate(call) | Clause::Function(call, _) => is_simple &= call.function.is_cheap(),
+            Clause::Optional(_) | Clause::Window(_) => is_simple = false,
+            _ => {}
         });
         is_simple
     }
@@ -370,10 +370,10 @@ impl Prepared {
     }
 }
 
-/// The likely mistakes in a run of `prepared`, whose source is `text`, on `args`.
+/// The likely mistakes in a run of `prepared` on `args`.
 #[must_use]
-pub fn query_warnings((prepared, text): (&Prepared, &str), args: &[Argument]) -> Vec<Error> {
-    prepared.checks.get_or_init(|| QueryChecks::new(&prepared.checked, text, args)).warnings(args)
+pub fn query_warnings(prepared: &Prepared, args: &[Argument]) -> Vec<Error> {
+    prepared.checks.get_or_init(|| QueryChecks::new(&prepared.checked, args)).warnings(args)
 }
 
 /// What a higher layer derives from `prepared` and the schemas that it fits, with `derive` on first use.

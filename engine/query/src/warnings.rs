@@ -22,8 +22,8 @@ use crate::syntax::ast::{
     Arg, Call, Clause, ConstId, FindElem, Pattern, PullSpec, Query, SourceId, Term, VarId, visit_clauses,
 };
 use crate::syntax::check::{CheckedQuery, Given};
-use crate::syntax::parse::sql::read_query;
 use crate::syntax::parse::{parse, variable};
+use crate::syntax::pull_pattern::Pattern as PullPattern;
 use crate::values::argument::Argument;
 
 /// The maximum number of warnings with one code.
@@ -55,15 +55,13 @@ struct AnalyzedQuery<'a> {
 }
 
 impl QueryChecks {
-    /// Analyzes `checked`, whose source is `text`. Of `args`, only the schemas of the databases are used.
-    pub(crate) fn new(checked: &CheckedQuery, text: &str, args: &[Argument]) -> QueryChecks {
+    /// Analyzes `checked`. Of `args`, only the schemas of the databases are used.
+    pub(crate) fn new(checked: &CheckedQuery, args: &[Argument]) -> QueryChecks {
         let query = &checked.query;
         let databases = query.sources.iter().map(|source| database(args, source.input)).collect();
         let mut checks = QueryChecks::default();
         let analyzed = AnalyzedQuery { query, databases, given: &checked.given, is_nested: false };
-        // The syntax tree has no positions within pull patterns, and omits what they ignore.
-        let has_pulls = query.find.elements.iter().any(|element| matches!(element, FindElem::Pull { .. }));
-        checks.analyze(&analyzed, has_pulls.then(|| read_query(text).ok()).flatten().as_ref());
+        checks.analyze(&analyzed);
         checks
     }
 
@@ -74,29 +72,31 @@ impl QueryChecks {
             test.apply(args).into_iter().for_each(|warning| add(&mut warnings, warning));
         }
         for (input, source) in &self.pattern_inputs {
-            if let (Some(Argument::Form(form)), Some(db)) = (args.get(*input), database(args, *source)) {
-                pulls::pattern_warnings(db, form).into_iter().for_each(|warning| add(&mut warnings, warning));
+            if let (Some(Argument::Form(form)), Some(db)) = (args.get(*input), database(args, *source))
+                && let Ok(pattern) = PullPattern::parse(form)
+            {
+                pulls::pattern_warnings(db, &pattern)
+                    .into_iter()
+                    .for_each(|warning| add(&mut warnings, warning));
             }
         }
         warnings
     }
 
-    fn analyze(&mut self, analyzed: &AnalyzedQuery<'_>, form: Option<&Edn>) {
+    fn analyze(&mut self, analyzed: &AnalyzedQuery<'_>) {
         let query = analyzed.query;
         comparisons::check(analyzed, self);
         if query.vars.len() <= MAX_ANALYZED && query.clauses.len() <= MAX_ANALYZED {
             joins::check(analyzed).into_iter().for_each(|warning| self.add(warning));
             aggregates::check(analyzed).into_iter().for_each(|warning| self.add(warning));
         }
-        let pulls = form.map(pull_expressions).unwrap_or_default();
-        let mut written = pulls.iter();
         for element in &query.find.elements {
             let FindElem::Pull { source, pattern, .. } = element else { continue };
-            match (pattern, written.next(), analyzed.database(*source)) {
-                (PullSpec::Input(input), ..) if !analyzed.is_nested => {
+            match (pattern, analyzed.database(*source)) {
+                (PullSpec::Input(input), _) if !analyzed.is_nested => {
                     self.pattern_inputs.push((*input, query.sources[usize::from(source.0)].input));
                 }
-                (PullSpec::Literal(_), Some(pattern), Some(db)) => {
+                (PullSpec::Literal(pattern), Some(db)) => {
                     pulls::pattern_warnings(db, pattern).into_iter().for_each(|warning| self.add(warning));
                 }
                 _ => {}
@@ -129,7 +129,7 @@ impl QueryChecks {
                 }
                 _ => {}
             },
-            Clause::Not(_) | Clause::Or(_) => {}
+            Clause::Not(_) | Clause::Or(_) | Clause::Optional(_) | Clause::Given(_) | Clause::Window(_) => {}
         }
     }
 
@@ -157,7 +157,7 @@ impl QueryChecks {
         };
         let databases = query.sources.iter().map(|source| database(source.input)).collect();
         let mut inner = QueryChecks::default();
-        inner.analyze(&AnalyzedQuery { query: &query, databases, given: &[], is_nested: true }, Some(form));
+        inner.analyze(&AnalyzedQuery { query: &query, databases, given: &[], is_nested: true });
         // The body of a stored function has no positions in this request, and is not the caller's to correct.
         let is_written_here = |warning: &Error| warning.span().is_some_and(|span| contains(call.at.0, span));
         inner.warnings.into_iter().filter(is_written_here).for_each(|warning| self.add(warning));
@@ -221,29 +221,4 @@ fn database(args: &[Argument], input: usize) -> Option<&Db> {
 
 fn contains(outer: Span, inner: Span) -> bool {
     outer.start <= inner.start && inner.end <= outer.end
-}
-
-/// The patterns of the pull expressions in the `:find` section of a query, in order.
-fn pull_expressions(query: &Edn) -> Vec<&Edn> {
-    let is_find = |form: &Edn| form.as_keyword().is_some_and(|name| name.as_str() == "find");
-    let section: Vec<&Edn> = match &query.node {
-        Node::Map(entries) => {
-            let elements = entries.iter().filter(|(key, _)| is_find(key)).filter_map(|(_, it)| it.as_seq());
-            elements.flatten().collect()
-        }
-        _ => {
-            let rest = query.as_seq().unwrap_or_default().iter().skip_while(|form| !is_find(form)).skip(1);
-            rest.take_while(|form| form.as_keyword().is_none()).collect()
-        }
-    };
-    let is_pull = |form: &&Edn| {
-        let head = form.as_seq().and_then(<[Edn]>::first).and_then(Edn::as_symbol);
-        head.is_some_and(|head| head.name() == "pull")
-    };
-    // A collection or a tuple has its elements in a vector.
-    let elements = section.into_iter().flat_map(|form| match is_pull(&form) {
-        true => std::slice::from_ref(form),
-        false => form.as_seq().unwrap_or_default(),
-    });
-    elements.filter(is_pull).filter_map(|pull| pull.as_seq()?.last()).collect()
 }

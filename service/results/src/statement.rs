@@ -138,14 +138,14 @@ impl Statement {
 pub fn statement_warnings(statement: &Statement, subject: &Subject, db: &Db) -> Vec<v1::WarningDetail> {
     let mut warnings = match subject {
         Subject::Query(prepared, arguments) | Subject::Scope { prepared, arguments, .. } => {
-            reported(&statement.texts, query_warnings((prepared, statement.text()), arguments))
+            reported(&statement.texts, query_warnings(prepared, arguments))
         }
         Subject::Pull(..) => Vec::new(),
     };
     if let Some(texts) = &statement.pattern
-        && let Ok(form) = read_one(texts.main())
+        && let Ok(pattern) = read_one(texts.main()).and_then(|form| Pattern::parse(&form))
     {
-        warnings.extend(reported(texts, pattern_warnings(db, &form)));
+        warnings.extend(reported(texts, pattern_warnings(db, &pattern)));
     }
     warnings
 }

@@ -307,7 +307,11 @@ impl Database for EngineDatabase {
 
     fn entity(&self, source: &Source, entity: &Edn, keys: &[Edn]) -> Result<Edn, Error> {
         let keys: Vec<Keyword> = keys.iter().filter_map(Edn::as_keyword).cloned().collect();
-        let found = annals_query::entities(&self.source(source)?, std::slice::from_ref(entity), &keys)?;
+        let found = annals_query::entities(
+            &self.source(source, &false.into())?,
+            std::slice::from_ref(entity),
+            &keys,
+        )?;
         Ok(found.into_iter().next().unwrap_or(Edn::nil()))
     }
 

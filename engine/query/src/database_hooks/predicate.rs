@@ -162,7 +162,7 @@ impl DatomPredicate {
         };
         let prepared = compiled.prepare(States::of(present)).map_err(|error| compiled.blamed(error))?;
         let (checked, rows) = (prepared.checked(), compiled.call.rows_input());
-        if checked.query.find_call(Callee::marks_construct).is_some() {
+        if checked.query.has_constructs() {
             return Err(compiled.blamed(unsupported_construct()));
         }
         let inputs = &checked.query.inputs[rows + 1..];

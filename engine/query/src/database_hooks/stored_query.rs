@@ -153,9 +153,7 @@ fn of_calls(clauses: &[Clause], vars: &mut Vec<VarId>) {
                     vars.push(*var);
                 }
             }
-            Clause::Not(not) => of_calls(&not.clauses, vars),
-            Clause::Or(or) => or.branches.iter().for_each(|branch| of_calls(branch, vars)),
-            Clause::Pattern(_) | Clause::Rule(_) => {}
+            _ => clause.bodies().iter().for_each(|body| of_calls(body, vars)),
         }
     }
 }

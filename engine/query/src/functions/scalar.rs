@@ -87,11 +87,11 @@ impl Scalar {
     }
 }
 
-/// The functions that represent constructs in the syntax tree, whose types cannot gain variants. A query cannot name them.
+/// The functions that validation and lowering add to a query. A query cannot name them.
 impl Function {
     /// Binds the variables of an `optional` that has no match. If it has arguments, one of them must be nil.
     pub(crate) const NO_MATCH: Function = Function::Scalar(Scalar(u16::MAX));
-    /// A window. Its arguments are its definition, and then the variables in that.
+    /// Stands for a window while names are resolved. Its arguments are the variables that the window reads.
     pub(crate) const WINDOW: Function = Function::Scalar(Scalar(u16::MAX - 1));
     /// The condition under which a `given` does not apply.
     pub(crate) const IS_ABSENT: Function = Function::Scalar(Scalar(u16::MAX - 2));

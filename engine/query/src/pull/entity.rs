@@ -146,19 +146,11 @@ fn assembled(nodes: Vec<TouchedEntity>) -> Edn {
 }
 
 /// Returns a map for each of `identifiers`, with the given `keys` or, if there are none, with all attributes. An
-/// identifier that does not resolve yields nil.
+/// identifier that does not resolve yields nil. It stops before the next component once `cancel` is set.
 ///
 /// # Errors
-/// The same as [`Entity::find`] and [`Entity::touch`].
-pub fn entities(db: &Db, identifiers: &[Edn], keys: &[Keyword]) -> Result<Vec<Edn>, Error> {
-    entities_until(db, identifiers, keys, &AtomicBool::new(false))
-}
-
-/// Like [`entities`], but stops before the next component once `cancel` is set.
-///
-/// # Errors
-/// The same as [`entities`], and `CANCELLED`.
-pub fn entities_until(
+/// The same as [`Entity::find`] and [`Entity::touch`], and `CANCELLED`.
+pub fn entities(
     db: &Db,
     identifiers: &[Edn],
     keys: &[Keyword],

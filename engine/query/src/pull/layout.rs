@@ -6,7 +6,7 @@ use annals_db::{Attribute, Cardinality, Schema};
 use annals_edn::{Edn, Keyword};
 
 use crate::batches::sort::SortKey;
-use crate::syntax::pull_pattern::{Pattern, Spec, Sub, Wildcard, Xform};
+use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Limit, Pattern, Spec, Sub, Wildcard, Xform};
 use crate::values::saturating_usize;
 
 /// All levels of a pattern. Number 0 is the pattern itself.
@@ -35,8 +35,7 @@ pub(super) struct AttributeSlot {
     pub(super) attribute: Option<Arc<Attribute>>,
     pub(super) reverse: bool,
     pub(super) key: Edn,
-    pub(super) limit: Option<i64>,
-    pub(super) has_default_limit: bool,
+    pub(super) limit: Limit,
     pub(super) default: Option<Edn>,
     pub(super) xform: Option<Xform>,
     pub(super) child: ReferencedEntities,
@@ -90,8 +89,9 @@ impl AttributeSlot {
     pub(super) fn limit(&self) -> usize {
         match self.limit {
             _ if !self.is_many() => usize::MAX,
-            None => usize::MAX,
-            Some(limit) => u64::try_from(limit).map_or(0, saturating_usize),
+            Limit::Unlimited => usize::MAX,
+            Limit::Default => DEFAULT_LIMIT as usize,
+            Limit::At(limit) => u64::try_from(limit).map_or(0, saturating_usize),
         }
     }
 }
@@ -109,19 +109,8 @@ impl Layout {
         let (id, wildcard) = (pattern.id.clone(), pattern.wildcard);
         let (on_path, whole) = (wildcard.is_some(), wildcard.is_some() && pattern.specs.is_empty());
         self.levels.push(PatternLevel { slots: Vec::new(), id, wildcard, on_path, whole, parts: number });
-        let mut order = Vec::new();
         for spec in &pattern.specs {
-            if let Some((names, keys)) = spec.as_order() {
-                // An unknown attribute has no values, so all entities tie.
-                let by = |name: &Keyword| match name.as_str() {
-                    "db/id" => Some(SortedBy::Id),
-                    _ => schema.attribute_of(name).cloned().map(SortedBy::Attribute),
-                };
-                order = keys.into_iter().filter_map(|key| Some((by(&names[key.column])?, key))).collect();
-                continue;
-            }
-            let slot =
-                AttributeSlot { order: std::mem::take(&mut order), ..self.slot(spec, wildcard, schema) };
+            let slot = self.slot(spec, wildcard, schema);
             self.levels[number].on_path |= matches!(slot.child, ReferencedEntities::Recur(_));
             self.levels[number].slots.push(slot);
         }
@@ -148,16 +137,20 @@ impl Layout {
             None if component && !reverse => ReferencedEntities::Part(self.everything(wildcard)),
             None => ReferencedEntities::Id,
         };
+        // An unknown attribute has no values, so all entities tie.
+        let sorted_by = |key: &SortKey| match &spec.order.attributes[key.column].0 {
+            name if name.as_str() == "db/id" => Some((SortedBy::Id, *key)),
+            name => Some((SortedBy::Attribute(schema.attribute_of(name)?.clone()), *key)),
+        };
         AttributeSlot {
             attribute,
             reverse,
-            key: Edn::new(spec.key.node.clone()),
+            key: spec.key.clone(),
             limit: spec.limit,
-            has_default_limit: spec.has_default_limit(),
             default: spec.default.clone(),
             xform: spec.xform,
             child,
-            order: Vec::new(),
+            order: spec.order.keys.iter().filter_map(sorted_by).collect(),
         }
     }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use annals_edn::{Edn, Span, Symbol};
 
 use crate::functions::{Aggregate, Function};
+pub use crate::syntax::constructs::{GivenClause, OptionalClause, WindowClause};
 use crate::syntax::pull_pattern::Pattern as PullPattern;
 pub use crate::values::variable::VarId;
 
@@ -283,6 +284,12 @@ pub enum Clause {
     Or(Or),
     /// `(rule args)`
     Rule(RuleCall),
+    /// `(optional clauses)`
+    Optional(OptionalClause),
+    /// `(given ?x clauses)`
+    Given(GivenClause),
+    /// `[(over …) ?x]`
+    Window(Box<WindowClause>),
 }
 
 impl Clause {
@@ -295,6 +302,39 @@ impl Clause {
             Clause::Not(x) => x.at.0,
             Clause::Or(x) => x.at.0,
             Clause::Rule(x) => x.at.0,
+            Clause::Optional(x) => x.at.0,
+            Clause::Given(x) => x.at.0,
+            Clause::Window(x) => x.at.0,
+        }
+    }
+
+    /// The conjunctions inside it.
+    #[must_use]
+    pub fn bodies(&self) -> &[Vec<Clause>] {
+        match self {
+            Clause::Not(Not { clauses, .. })
+            | Clause::Optional(OptionalClause { clauses, .. })
+            | Clause::Given(GivenClause { clauses, .. }) => std::slice::from_ref(clauses),
+            Clause::Or(or) => &or.branches,
+            Clause::Pattern(_)
+            | Clause::Predicate(_)
+            | Clause::Function(..)
+            | Clause::Rule(_)
+            | Clause::Window(_) => &[],
+        }
+    }
+
+    pub(crate) fn bodies_mut(&mut self) -> &mut [Vec<Clause>] {
+        match self {
+            Clause::Not(Not { clauses, .. })
+            | Clause::Optional(OptionalClause { clauses, .. })
+            | Clause::Given(GivenClause { clauses, .. }) => std::slice::from_mut(clauses),
+            Clause::Or(or) => &mut or.branches,
+            Clause::Pattern(_)
+            | Clause::Predicate(_)
+            | Clause::Function(..)
+            | Clause::Rule(_)
+            | Clause::Window(_) => &mut [],
         }
     }
 }
@@ -440,6 +480,8 @@ pub struct OrderKey {
     pub column: usize,
     /// Whether to sort in descending order.
     pub descending: bool,
+    /// Whether nil is greater than every value, instead of less.
+    pub nil_is_greatest: bool,
 }
 
 impl Query {
@@ -476,29 +518,32 @@ impl Query {
 
     /// The first call in the query or its rules whose function satisfies `is_wanted`.
     pub fn find_call(&self, is_wanted: impl Fn(Function) -> bool) -> Option<&Call> {
+        match self.find_clause(|clause| matches!(clause, Clause::Predicate(call) | Clause::Function(call, _) if is_wanted(call.function)))? {
+            Clause::Predicate(call) | Clause::Function(call, _) => Some(call),
+            _ => None,
+        }
+    }
+
+    /// The first clause in the query or its rules that satisfies `is_wanted`.
+    pub(crate) fn find_clause(&self, is_wanted: impl Fn(&Clause) -> bool) -> Option<&Clause> {
         let mut found = None;
         let branches = self.rules.iter().flat_map(|rule| &rule.branches).map(|branch| &branch.clauses);
         for clauses in std::iter::once(&self.clauses).chain(branches) {
-            visit_clauses(clauses, &mut |clause| match clause {
-                Clause::Predicate(call) | Clause::Function(call, _) if is_wanted(call.function) => {
-                    found.get_or_insert(call);
+            visit_clauses(clauses, &mut |clause| {
+                if found.is_none() && is_wanted(clause) {
+                    found = Some(clause);
                 }
-                _ => {}
             });
         }
         found
     }
 }
 
-/// Calls `visit` for every clause, including those inside `not` and `or`, in pre-order.
+/// Calls `visit` for every clause, including nested ones, in pre-order.
 pub(crate) fn visit_clauses<'c>(clauses: &'c [Clause], visit: &mut impl FnMut(&'c Clause)) {
     for clause in clauses {
         visit(clause);
-        match clause {
-            Clause::Not(not) => visit_clauses(&not.clauses, visit),
-            Clause::Or(or) => or.branches.iter().for_each(|branch| visit_clauses(branch, visit)),
-            _ => {}
-        }
+        clause.bodies().iter().for_each(|body| visit_clauses(body, visit));
     }
 }
 
@@ -515,6 +560,9 @@ pub fn visit_vars(clause: &Clause, visit: &mut impl FnMut(VarId)) {
         Clause::Predicate(call) => call.vars().for_each(visit),
         Clause::Function(call, binding) => call.vars().chain(binding.vars()).for_each(visit),
         Clause::Not(Not { join, .. }) | Clause::Or(Or { join, .. }) => join.iter().copied().for_each(visit),
+        Clause::Optional(optional) => optional.join().for_each(visit),
+        Clause::Given(given) => given.join().for_each(visit),
+        Clause::Window(over) => over.window.vars().chain([over.result]).for_each(visit),
     }
 }
 

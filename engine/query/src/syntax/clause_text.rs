@@ -2,7 +2,6 @@
 
 use annals_edn::Edn;
 
-use crate::functions::Function;
 use crate::syntax::ast::{Arg, Binding, Call, Clause, Or, Query, SourceId, Term, VarId};
 
 /// The maximum length of a clause's text. Longer text is truncated with an ellipsis.
@@ -43,6 +42,9 @@ impl ClauseWriter<'_> {
                 format!("(not-join [{}] {body})", self.vars(&not.join))
             }
             Clause::Or(or) => self.or(or),
+            Clause::Optional(optional) => format!("(optional {})", self.all(&optional.clauses)),
+            Clause::Given(given) => format!("(given {} {})", self.var(given.guard), self.all(&given.clauses)),
+            Clause::Window(over) => format!("[(over {}) {}]", over.text, self.var(over.result)),
             Clause::Rule(call) => {
                 let args = call.args.iter().map(|term| self.term(*term));
                 let name = std::iter::once(call.name.as_str().to_owned());
@@ -52,11 +54,6 @@ impl ClauseWriter<'_> {
     }
 
     fn or(&self, or: &Or) -> String {
-        if let Some((body, _)) = or.as_optional() {
-            return format!("(optional {})", self.all(body));
-        } else if let Some((guard, body)) = or.as_given() {
-            return format!("(given {} {})", self.var(guard), self.all(body));
-        }
         let branch = |clauses: &Vec<Clause>| match clauses.as_slice() {
             [one] => self.clause(one),
             many => format!("(and {})", self.all(many)),
@@ -72,10 +69,6 @@ impl ClauseWriter<'_> {
     }
 
     fn call(&self, call: &Call) -> String {
-        if let (Function::WINDOW, Some(Arg::Const(id))) = (call.function, call.args.first()) {
-            let forms = self.query.constant(*id).as_seq().unwrap_or_default();
-            return format!("(over {})", joined(forms.iter().map(Edn::to_string)));
-        }
         let args = call.args.iter().map(|arg| match arg {
             Arg::Var(var) => self.var(*var),
             Arg::Const(id) => constant(self.query.constant(*id)),

@@ -43,7 +43,7 @@ pub fn parse(form: &Edn) -> Result<Query, Error> {
     let find = find::parse(&sections, &mut names, &inputs)?;
     let with = find::with(&sections, &mut names)?;
     let return_map = find::return_map(&sections, &find)?;
-    let order_by = order::order_by(&sections, &find, &with, &mut names)?;
+    let order_by = order::order_by(&sections, &find, &with, &names)?;
     let limit = order::limit(&sections)?;
     let offset = order::offset(&sections)?;
     Ok(Query {

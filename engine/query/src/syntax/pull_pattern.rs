@@ -5,9 +5,10 @@ mod parse;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use annals_edn::{Edn, Keyword, Span};
+use annals_edn::{Edn, Keyword};
 
 use crate::batches::sort::SortKey;
+use crate::syntax::ast::At;
 
 /// A pull pattern, which selects the attributes to return for an entity.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,6 +19,19 @@ pub struct Pattern {
     pub id: Option<Edn>,
     /// the attributes, in the order written
     pub specs: Vec<Spec>,
+    /// The parts that are accepted, as in Datomic, but have no effect.
+    pub ignored: Vec<Ignored>,
+    /// The location of the string, if the pattern was written as one. Its other locations are then within that.
+    pub quoted: Option<At>,
+}
+
+/// A part of a pattern that has no effect.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Ignored {
+    /// A map in place of the pattern's vector.
+    Map(At),
+    /// An unknown option, with its name.
+    Option(String, At),
 }
 
 /// How the wildcard was written.
@@ -38,14 +52,38 @@ pub struct Spec {
     pub reverse: bool,
     /// the key in the result
     pub key: Edn,
-    /// The maximum number of values of a cardinality-many or reverse attribute, or `None` for all.
-    pub limit: Option<i64>,
+    /// The maximum number of values of a cardinality-many or reverse attribute.
+    pub limit: Limit,
+    /// How the referenced entities are sorted.
+    pub order: Order,
     /// The default for entities without a value.
     pub default: Option<Edn>,
     /// The function applied to the value.
     pub xform: Option<Xform>,
     /// The subpattern for referenced entities.
     pub sub: Option<Sub>,
+    /// The location of the attribute.
+    pub at: At,
+}
+
+/// The `:limit` of an attribute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// None is written, so it is [`DEFAULT_LIMIT`].
+    Default,
+    /// `nil`
+    Unlimited,
+    /// A number.
+    At(i64),
+}
+
+/// The `:order-by` of an attribute. It is empty if none is written.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Order {
+    /// The attributes of the referenced entities.
+    pub attributes: Vec<(Keyword, At)>,
+    /// A column is an index into `attributes`.
+    pub(crate) keys: Vec<SortKey>,
 }
 
 /// The subpattern for referenced entities.
@@ -76,28 +114,6 @@ pub enum Xform {
 
 /// The default limit on the number of values pulled for an attribute.
 pub const DEFAULT_LIMIT: i64 = 1000;
-
-/// The span of the key of a [`Spec`] whose limit is explicit. Programs construct that type, so it cannot gain a field.
-const EXPLICIT_LIMIT: Span = Span { start: u32::MAX, end: u32::MAX };
-
-/// The attribute of a [`Spec`] that holds the `:order-by` of the next one as its key. No keyword has this name.
-const ORDER: &str = "order by";
-
-impl Spec {
-    /// The attributes and the sort keys, if this is the order of the next spec. A column is an index into the attributes.
-    pub(crate) fn as_order(&self) -> Option<(Vec<Keyword>, Vec<SortKey>)> {
-        (self.attr.as_str() == ORDER).then(|| parse::order(&self.key).ok())?
-    }
-
-    /// Whether its limit is the default, and not an explicit one of the same size.
-    pub(crate) fn has_default_limit(&self) -> bool {
-        self.limit == Some(DEFAULT_LIMIT) && self.key.span != EXPLICIT_LIMIT
-    }
-
-    fn set_limit(&mut self, limit: Option<i64>) {
-        (self.limit, self.key.span) = (limit, EXPLICIT_LIMIT);
-    }
-}
 
 impl Xform {
     /// Resolves a function name, with or without `clojure.core/`.

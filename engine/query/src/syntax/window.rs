@@ -1,6 +1,4 @@
 //! The definition of a window: `(over (function …) :partition-by … :order-by … :rows [first last])`.
-//!
-//! The syntax tree keeps it as it was written, so it is read when the query is parsed, and again for each later stage.
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
@@ -8,7 +6,7 @@ use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 use crate::batches::sort::SortKey;
 use crate::functions::window::{Frame, WindowFunction};
 use crate::functions::{Aggregate, PERCENTILE};
-use crate::syntax::ast::{Arg, Call, Query, VarId};
+use crate::syntax::ast::VarId;
 use crate::syntax::parse::order::{is_sort_option, sort_keys};
 use crate::syntax::parse::{called, fraction, variable};
 use crate::values::datum::Datum;
@@ -82,17 +80,10 @@ impl Window {
         Ok(Window { function, value, partition, order })
     }
 
-    /// The window of a call of [`crate::functions::Function::WINDOW`].
-    ///
-    /// # Errors
-    /// As [`Window::parse`], which the parser has reported already.
-    pub(crate) fn of(query: &Query, call: &Call) -> Result<Window, Error> {
-        let forms = match call.args.first() {
-            Some(Arg::Const(id)) => query.constant(*id).as_seq().unwrap_or_default(),
-            _ => &[],
-        };
-        let mut vars = call.vars();
-        Window::parse(forms, call.at.0, &mut |_| vars.next().unwrap_or(VarId(0)))
+    /// The variables that it reads.
+    pub(crate) fn vars(&self) -> impl Iterator<Item = VarId> + '_ {
+        let sorted = self.order.iter().map(|key| VarId(key.column as u32));
+        self.value.into_iter().chain(self.partition.iter().copied()).chain(sorted)
     }
 
     pub(crate) fn renamed(mut self, rename: impl Fn(VarId) -> VarId) -> Window {

@@ -196,7 +196,16 @@ impl<'q, 'a> Dependencies<'q, 'a> {
                 );
                 self.relations.push(columns);
             }
-            Clause::Or(_) | Clause::Rule(_) => self.relations.push(columns),
+            Clause::Window(over) => {
+                let written = |var| analyzed.written(var);
+                self.functions.push((
+                    over.window.vars().map(written).collect(),
+                    [over.result].into_iter().map(written).collect(),
+                ));
+            }
+            Clause::Or(_) | Clause::Optional(_) | Clause::Given(_) | Clause::Rule(_) => {
+                self.relations.push(columns)
+            }
             Clause::Predicate(_) | Clause::Not(_) => {}
         }
     }
@@ -318,13 +327,16 @@ impl<'q, 'a> Dependencies<'q, 'a> {
             visit_vars(clause, &mut |it| has_var |= it == var);
             has_var && !matches!(clause, Clause::Predicate(_) | Clause::Not(_))
         });
-        let branches: Vec<(&[VarId], VarId, &'a [Clause])> = match (binders.next()?, binders.next()) {
+        let branches: Vec<(Vec<VarId>, VarId, &'a [Clause])> = match (binders.next()?, binders.next()) {
             _ if query.inputs.iter().any(is_input) => return None,
-            (Clause::Or(or), None) => or.branches.iter().map(|it| (&or.join[..], var, &it[..])).collect(),
+            (Clause::Or(or), None) => or.branches.iter().map(|it| (or.join.clone(), var, &it[..])).collect(),
+            (Clause::Optional(it), None) => vec![(it.join().collect(), var, &it.clauses[..])],
             (Clause::Rule(call), None) => {
                 let at = call.args.iter().position(|term| *term == Term::Var(var))?;
                 let branches = query.rules.get(call.rule)?.branches.iter();
-                branches.filter_map(|it| Some((&it.head[..], *it.head.get(at)?, &it.clauses[..]))).collect()
+                branches
+                    .filter_map(|it| Some((it.head.clone(), *it.head.get(at)?, &it.clauses[..])))
+                    .collect()
             }
             _ => return None,
         };

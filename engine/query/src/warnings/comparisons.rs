@@ -134,7 +134,9 @@ fn visit_computed(analyzed: &AnalyzedQuery<'_>, clause: &Clause, visit: &mut imp
         }
         Clause::Function(_, binding) => binding.vars().for_each(visit),
         Clause::Rule(_) => visit_vars(clause, visit),
-        Clause::Predicate(_) | Clause::Not(_) | Clause::Or(_) => {}
+        Clause::Optional(optional) => optional.outputs.iter().copied().for_each(visit),
+        Clause::Window(over) => visit(over.result),
+        Clause::Predicate(_) | Clause::Not(_) | Clause::Or(_) | Clause::Given(_) => {}
     }
 }
 
@@ -188,9 +190,11 @@ impl<'a> Finder<'_, 'a> {
                 Clause::Predicate(call) => self.call(call, None, is_branch),
                 Clause::Function(call, binding) => self.call(call, Some(binding), is_branch),
                 Clause::Not(not) => self.conjunction(&not.clauses, is_branch),
-                Clause::Or(or) => or.branches.iter().for_each(|branch| self.conjunction(branch, true)),
+                Clause::Or(_) | Clause::Optional(_) | Clause::Given(_) => {
+                    clause.bodies().iter().for_each(|body| self.conjunction(body, true))
+                }
                 Clause::Rule(call) => self.rule(call, is_branch),
-                Clause::Pattern(_) => {}
+                Clause::Pattern(_) | Clause::Window(_) => {}
             }
         }
         replaced.into_iter().for_each(|(var, outer)| *self.var(var) = outer);
@@ -204,7 +208,10 @@ impl<'a> Finder<'_, 'a> {
             }
         };
         match clause {
-            Clause::Or(or) => or.branches.iter().flatten().for_each(|clause| self.mark_computed(clause)),
+            Clause::Or(_) | Clause::Optional(_) | Clause::Given(_) => {
+                visit_computed(self.analyzed, clause, &mut mark);
+                clause.bodies().iter().flatten().for_each(|clause| self.mark_computed(clause));
+            }
             Clause::Rule(call) => {
                 let positions = self.computed_positions.get(call.rule).map_or(&[][..], Vec::as_slice);
                 for (at, argument) in call.args.iter().enumerate() {
@@ -226,7 +233,9 @@ impl<'a> Finder<'_, 'a> {
         }
         self.calls += 1;
         let mut has_branches = false;
-        visit_clauses(&branch.clauses, &mut |clause| has_branches |= matches!(clause, Clause::Or(_)));
+        visit_clauses(&branch.clauses, &mut |clause| {
+            has_branches |= matches!(clause, Clause::Or(_) | Clause::Optional(_) | Clause::Given(_))
+        });
         for (var, argument) in branch.head.iter().zip(&call.args) {
             *self.var(*var) = match argument {
                 Term::Const(id) => Operand::Literal(query.constant(*id)),

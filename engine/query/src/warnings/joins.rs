@@ -52,30 +52,15 @@ impl<'a> Joins<'_, 'a> {
     fn count<'v>(&mut self, head: impl Iterator<Item = &'v VarId>, clauses: &[Clause]) {
         let mut count = |var: VarId| self.occurrences[self.analyzed.written(var).0 as usize] += 1;
         head.copied().for_each(&mut count);
-        visit_clauses(clauses, &mut |clause| {
-            if !matches!(clause, Clause::Or(_) | Clause::Not(_)) {
-                visit_vars(clause, &mut count);
+        visit_clauses(clauses, &mut |clause| match clause {
+            Clause::Or(_) | Clause::Not(_) => {}
+            Clause::Optional(optional) => {
+                optional.outputs.iter().chain(&optional.nil_keys).copied().for_each(&mut count)
             }
+            // It is both tested and, as a guard, meant to be unjoined.
+            Clause::Given(given) => [given.guard; 2].into_iter().for_each(&mut count),
+            _ => visit_vars(clause, &mut count),
         });
-    }
-
-    fn name(&self, var: VarId) -> &'a str {
-        self.analyzed.query.name(var).as_str()
-    }
-
-    /// Whether `var` occurs once, and is not named like a blank.
-    fn is_single(&self, var: VarId) -> bool {
-        self.occurrences[var.0 as usize] == 1 && !self.name(var).starts_with("?_")
-    }
-
-    fn single(&self, term: Term) -> Option<VarId> {
-        self.analyzed.variable(term).filter(|var| self.is_single(*var))
-    }
-
-    fn vars(&self, clause: &Clause) -> Vec<VarId> {
-        let mut vars = Vec::new();
-        visit_vars(clause, &mut |var| vars.push(self.analyzed.written(var)));
-        vars
     }
 
     /// Compares the variables of a conjunction with each other, and with those of the `outer` scopes.
@@ -84,8 +69,9 @@ impl<'a> Joins<'_, 'a> {
         let visible = Vec::from_iter(all.iter());
         for clause in clauses {
             match clause {
-                Clause::Not(not) => self.names(&not.clauses, &visible),
-                Clause::Or(or) => or.branches.iter().for_each(|branch| self.names(branch, &visible)),
+                _ if !clause.bodies().is_empty() => {
+                    clause.bodies().iter().for_each(|body| self.names(body, &visible))
+                }
                 _ if self.warnings.len() >= super::MAX_WARNINGS => {}
                 _ => {
                     let vars = self.vars(clause);

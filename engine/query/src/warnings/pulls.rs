@@ -1,16 +1,13 @@
 //! Finds the parts of a pull pattern that select nothing, and the one that was truncated.
-//!
-//! It reads the pattern as EDN, because the parsed form has no positions and omits what it ignores.
 
 use annals_db::{Attribute, Db};
 use annals_edn::WarningCode;
 use annals_edn::suggest::nearest;
-use annals_edn::{Edn, Error, Keyword, Node, Span, read_one};
+use annals_edn::{Edn, Error, Keyword, Node, Span};
 
 use super::spelling::is_typo;
 use super::{MAX_WARNINGS, add};
-use crate::syntax::parse::order::is_sort_option;
-use crate::syntax::pull_pattern::DEFAULT_LIMIT;
+use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Ignored, Pattern, Sub};
 
 const OPTIONS: [&str; 5] = ["as", "limit", "default", "xform", "order-by"];
 /// The detail of `PULL_TRUNCATED` with the attribute, as a pattern names it.
@@ -25,87 +22,59 @@ struct PatternChecker<'a> {
     unknown: usize,
 }
 
-/// The warnings about a valid pull pattern.
+/// The warnings about a pull pattern, in the order of its text.
 #[must_use]
-pub fn pattern_warnings(db: &Db, pattern: &Edn) -> Vec<Error> {
+pub fn pattern_warnings(db: &Db, pattern: &Pattern) -> Vec<Error> {
     let mut checker = PatternChecker { db, warnings: Vec::new(), unknown: 0 };
-    let Some(Ok(quoted)) = pattern.as_str().map(read_one) else {
-        checker.pattern(pattern);
-        return checker.warnings;
-    };
-    checker.pattern(&quoted);
-    // Positions within a string are not those of the request.
-    checker.warnings.into_iter().map(|warning| warning.without_span().at(pattern.span)).collect()
+    checker.pattern(pattern);
+    let mut warnings = checker.warnings;
+    warnings.sort_by_key(|warning| warning.span().map(|span| span.start));
+    match pattern.quoted {
+        // Positions within a string are not those of the request.
+        Some(string) => warnings.into_iter().map(|warning| warning.without_span().at(string.0)).collect(),
+        None => warnings,
+    }
 }
 
 impl PatternChecker<'_> {
-    fn pattern(&mut self, form: &Edn) {
-        if matches!(&form.node, Node::Map(entries) if !entries.is_empty()) {
-            let hint = "enclose the map in a vector: [{:order/customer [:customer/name]}]";
-            return self.ignored(
-                "a map is not a pull pattern, so it selects nothing".into(),
-                hint,
-                form.span,
-            );
-        }
-        for item in form.as_seq().unwrap_or_default() {
-            let Node::Map(entries) = &item.node else {
-                self.spec(item);
-                continue;
-            };
-            for (spec, pattern) in entries {
-                self.spec(spec);
-                self.pattern(pattern);
-            }
-        }
-    }
-
-    /// An attribute, with or without options.
-    fn spec(&mut self, form: &Edn) {
-        match form.as_seq() {
-            None => self.attribute(form),
-            Some([head, attribute, _])
-                if matches!(word(head), Some("limit" | "default")) && !is_keyword(head) =>
-            {
-                self.spec(attribute);
-            }
-            Some([attribute, options @ ..]) => {
-                self.spec(attribute);
-                options.iter().step_by(2).for_each(|option| self.option(option));
-                for [_, keys] in
-                    options.as_chunks().0.iter().filter(|[name, _]| word(name) == Some("order-by"))
-                {
-                    let keys = keys.as_seq().unwrap_or(std::slice::from_ref(keys)).iter();
-                    keys.filter(|key| !word(key).is_some_and(is_sort_option))
-                        .for_each(|key| self.attribute(key));
+    fn pattern(&mut self, pattern: &Pattern) {
+        for ignored in &pattern.ignored {
+            match ignored {
+                Ignored::Map(at) => {
+                    let hint = "enclose the map in a vector: [{:order/customer [:customer/name]}]";
+                    self.ignored("a map is not a pull pattern, so it selects nothing".into(), hint, at.0);
                 }
+                Ignored::Option(name, at) => self.option(name, at.0),
             }
-            Some([]) => {}
+        }
+        for spec in &pattern.specs {
+            match spec.reverse {
+                true => self.attribute(&reversed(&spec.attr), spec.at.0),
+                false => self.attribute(&spec.attr, spec.at.0),
+            }
+            spec.order.attributes.iter().for_each(|(name, at)| self.attribute(name, at.0));
+            if let Some(Sub::Pattern(inner)) = &spec.sub {
+                self.pattern(inner);
+            }
         }
     }
 
-    fn option(&mut self, form: &Edn) {
-        let Some(name) = word(form).filter(|name| !OPTIONS.contains(name)) else { return };
+    fn option(&mut self, name: &str, span: Span) {
         let hint = match nearest(name, OPTIONS.into_iter()) {
             Some(near) => format!("did you mean :{near}?"),
             None => {
                 "the options are :as, :limit, :order-by, :default and :xform; to filter, use a query".into()
             }
         };
-        self.ignored(format!("the pull option :{name} does not exist, so it is ignored"), &hint, form.span);
+        self.ignored(format!("the pull option :{name} does not exist, so it is ignored"), &hint, span);
     }
 
-    fn attribute(&mut self, form: &Edn) {
-        let name = match &form.node {
-            Node::Keyword(name) => name.clone(),
-            Node::Str(text) if text.len() > 1 => Keyword::new(text.trim_start_matches(':')),
-            _ => return,
-        };
+    fn attribute(&mut self, name: &Keyword, span: Span) {
         let schema = self.db.schema();
-        if matches!(name.as_str(), "db/id" | "*") || schema.attribute_of(&name).is_some() {
+        if matches!(name.as_str(), "db/id" | "*") || schema.attribute_of(name).is_some() {
             return;
         }
-        let forward = forward(&name);
+        let forward = forward(name);
         let warning = match schema.attribute_of(&forward) {
             Some(attribute) if attribute.is_ref() || attribute.value_type.is_none() => None,
             Some(_) => Some(WarningCode::UnknownAttribute.warning(
@@ -117,7 +86,7 @@ impl PatternChecker<'_> {
                 (self.unknown <= MAX_WARNINGS).then(|| unknown_attribute(self.db, &forward)).flatten()
             }
         };
-        warning.into_iter().for_each(|warning| add(&mut self.warnings, warning.at(form.span)));
+        warning.into_iter().for_each(|warning| add(&mut self.warnings, warning.at(span)));
     }
 
     fn ignored(&mut self, message: String, hint: &str, span: Span) {
@@ -146,7 +115,7 @@ pub(super) fn unknown_attribute(db: &Db, name: &Keyword) -> Option<Error> {
 /// The warning that a pull has returned only [`DEFAULT_LIMIT`] values of `attribute`.
 pub(crate) fn truncated(attribute: &Attribute, is_reverse: bool) -> Error {
     let ident = &attribute.ident;
-    let name = if is_reverse { renamed(ident, &format!("_{}", ident.name())) } else { ident.clone() };
+    let name = if is_reverse { reversed(ident) } else { ident.clone() };
     let message =
         format!("the pull returns only the first {DEFAULT_LIMIT} values of {name}, its default limit");
     let hint = format!("write [{name} :limit nil] for all values, or set a limit");
@@ -184,13 +153,13 @@ fn word(form: &Edn) -> Option<&str> {
     }
 }
 
-fn is_keyword(form: &Edn) -> bool {
-    form.as_keyword().is_some()
-}
-
 /// The attribute that `name` follows, in either direction.
 fn forward(name: &Keyword) -> Keyword {
     name.name().strip_prefix('_').map_or_else(|| name.clone(), |plain| renamed(name, plain))
+}
+
+fn reversed(ident: &Keyword) -> Keyword {
+    renamed(ident, &format!("_{}", ident.name()))
 }
 
 /// `name` in the namespace of `ident`.

@@ -151,7 +151,7 @@ fn shared_components_do_not_expand_exponentially() {
     assert_eq!(touch(37).unwrap().to_string().matches("leaf").count(), 8);
     assert_eq!(touch(0).unwrap_err().code(), Code::PullTooDeep);
     let top = [read_one(r#"[:p/name "level 0"]"#).unwrap()];
-    let cancelled = annals_query::entities_until(&db, &top, &[], &true.into());
+    let cancelled = annals_query::entities(&db, &top, &[], &true.into());
     assert_eq!(cancelled.unwrap_err().code(), Code::Cancelled);
 }
 

@@ -44,7 +44,7 @@ fn arguments(db: &Db, inputs: &[&str]) -> Vec<Argument> {
 fn warnings(db: &Db, query: &str, inputs: &[&str]) -> Vec<Error> {
     let args = arguments(db, inputs);
     let prepared = Prepared::new(&read_one(query).expect("a query"), &args).expect(query);
-    query_warnings((&prepared, query), &args)
+    query_warnings(&prepared, &args)
 }
 
 /// Each query has one warning, whose position starts at `«`, and whose hint contains the text that follows the query.
@@ -356,7 +356,7 @@ fn only_a_typo_gets_a_warning_where_attributes_are_created_on_first_use() {
 fn the_cached_analysis_does_not_keep_the_arguments_of_its_first_run() {
     let (db, query) = (shop(), "[:find ?o :in $ ?x :where [?o :order/total ?t] [(< ?t ?x)]]");
     let prepared = Prepared::new(&read_one(query).unwrap(), &arguments(&db, &["1"])).unwrap();
-    let count = |input| query_warnings((&prepared, query), &arguments(&db, &[input])).len();
+    let count = |input| query_warnings(&prepared, &arguments(&db, &[input])).len();
     assert_eq!(["\"1\"", "1", "nil", "2"].map(count), [1, 0, 1, 0]);
 }
 

@@ -31,15 +31,12 @@ const PATTERN_BYTES_PER_BYTE: usize = 128;
 /// A longer pattern is not cached.
 const MAX_PATTERN_BYTES: usize = 4 << 10;
 
-/// A pull pattern, and the form from which it was parsed.
-pub(crate) type ParsedPattern = Arc<(Pattern, Edn)>;
-
 /// A bounded cache of prepared queries.
 pub struct Plans {
     /// The key is a hash of the text, because the cache keeps the keys of hundreds of evicted entries.
     by_text: Cache<u64, Arc<Entry>>,
     hasher: RandomState,
-    patterns: Cache<String, ParsedPattern>,
+    patterns: Cache<String, Arc<Pattern>>,
     /// The compiled predicates of policies.
     pub(crate) policies: Policies,
     /// The threads and spill space that the queries share.
@@ -106,7 +103,7 @@ impl Plans {
     }
 
     /// [`parse_pattern`], unless its result is cached.
-    pub(crate) fn pattern(&self, text: &str) -> Result<ParsedPattern> {
+    pub(crate) fn pattern(&self, text: &str) -> Result<Arc<Pattern>> {
         if let Some(known) = self.patterns.get(text) {
             return Ok(known);
         }
@@ -141,9 +138,8 @@ impl Plans {
 }
 
 /// Parses a pull pattern.
-pub(crate) fn parse_pattern(text: &str) -> Result<ParsedPattern> {
-    let form = read_one(text)?;
-    Ok(Arc::new((Pattern::parse(&form)?, form)))
+pub(crate) fn parse_pattern(text: &str) -> Result<Arc<Pattern>> {
+    Pattern::parse(&read_one(text)?).map(Arc::new)
 }
 
 impl CachedQueries {

@@ -80,7 +80,7 @@ impl Api {
         let plans = self.plans.clone();
         let work = move |db: &Db, job: &Job, token: NextToken| {
             let parsed = plans.pattern(&request.pattern);
-            let (values, warnings) = cursor::query::pull_with_warnings(db, &request, parsed, job)?;
+            let (values, warnings) = cursor::query::pull(db, &request, parsed, job)?;
             let ((incarnation, basis_t), transaction_token) = (basis(db), token.after(job).issue()?);
             Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token, warnings })
         };
@@ -231,12 +231,17 @@ fn basis(db: &Db) -> (Bytes, u64) {
 }
 
 fn entities(db: &Db, request: &v1::EntityRequest, job: &Job, token: NextToken) -> Result<v1::EntityResponse> {
-    let (identifiers, texts) =
-        cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
+    let (identifiers, texts) = cursor::query::entities(
+        db,
+        Texts::default(),
+        &request.entities,
+        &request.entity_refs,
+        &false.into(),
+    )?;
     let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
     let (mut values, mut bytes) = (Vec::with_capacity(identifiers.len()), 0);
     for one in identifiers.chunks(1).take_while(|_| !job.is_set()) {
-        let found = query::entities_until(db, one, &keys, job.flag());
+        let found = query::entities(db, one, &keys, job.flag());
         let found = found.map_err(|error| texts.told(error))?;
         values.extend(found.iter().map(from_edn).inspect(|value| bytes += value.encoded_len()));
         job.reserve(bytes * DECODED_BYTES);

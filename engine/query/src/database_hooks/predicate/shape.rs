@@ -174,7 +174,11 @@ impl Recognizer<'_> {
                 branches.collect::<Option<_>>().map(Atom::Or)
             }
             Clause::Rule(call) => self.rule(call, scope),
-            Clause::Predicate(_) | Clause::Function(..) => None,
+            Clause::Predicate(_)
+            | Clause::Function(..)
+            | Clause::Optional(_)
+            | Clause::Given(_)
+            | Clause::Window(_) => None,
         }
     }
 

@@ -24,7 +24,7 @@ use crate::functions::{Function, no_transactions};
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
 use crate::syntax::check::nullable::Nullable;
 use crate::syntax::check::{CheckedQuery, Given, Identifier};
-use crate::syntax::constructs::with_inner_joins;
+use crate::syntax::constructs::{implied_call, with_inner_joins};
 use crate::values::variable::{VarId, VarSet};
 use names::{has_bigint, takes_ids_or_numbers};
 
@@ -260,10 +260,33 @@ impl Lowering<'_> {
                 out.push(Node::Not(NotNode { join, body, origin }));
                 Ok(())
             }
-            Clause::Or(or) if let Some(parts) = or.as_given() => self.given(or, parts, scope, out),
             Clause::Or(or) => self.or(or, scope, out),
             Clause::Rule(call) => self.rule(call, scope, out),
+            Clause::Optional(optional) => self.optional(optional, scope, out),
+            Clause::Given(given) => self.given(given, scope, out),
+            Clause::Window(_) => {
+                unreachable!("a window ends a stage, and validation has rejected nested ones")
+            }
         }
+    }
+
+    /// In a plan, an `optional` is the alternative between its body and [`Function::NO_MATCH`].
+    fn optional(
+        &mut self,
+        optional: &ast::OptionalClause,
+        scope: &mut Scope,
+        out: &mut Conjunction,
+    ) -> Result<(), Error> {
+        let outputs = Binding::Tuple(optional.outputs.iter().copied().map(Some).collect());
+        let no_match = implied_call(Function::NO_MATCH, optional.nil_keys.iter().copied(), optional.at);
+        let branches = vec![optional.clauses.clone(), vec![Clause::Function(no_match, outputs)]];
+        let or = ast::Or {
+            join: optional.join().collect(),
+            required: optional.keys.len(),
+            branches,
+            at: optional.at,
+        };
+        self.or(&or, scope, out)
     }
 
     fn or(&mut self, or: &ast::Or, scope: &mut Scope, out: &mut Conjunction) -> Result<(), Error> {

@@ -25,7 +25,6 @@ use crate::result::rows::Rows;
 use crate::result::shape::{Mode, ShapedPlan};
 use crate::run::budget::QueryCtx;
 use crate::syntax::ast::{At, Binding, Clause, FindElem, FindShape, Input, Query, Term, Var, VarId};
-use crate::syntax::constructs::has_windows;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -222,7 +221,7 @@ impl Prepared {
 /// `query` with the inputs at `varying` as one relation, whose columns come first in the result.
 fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<Query> {
     // The random seed depends on all arguments, and a window on all rows, so batching would change the result.
-    if query.find.elements.iter().any(is_random) || has_windows(&query) {
+    if query.find.elements.iter().any(is_random) || query.has_windows() {
         return None;
     }
     let var = |at: &usize| match query.inputs.get(*at) {

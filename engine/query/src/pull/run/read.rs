@@ -13,7 +13,7 @@ use super::{
     ValueDisplay, Visit,
 };
 use crate::batches::radix_sort;
-use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Wildcard};
+use crate::syntax::pull_pattern::{Limit, Wildcard};
 use crate::warnings::pulls::truncated;
 
 /// The entities of a visit.
@@ -168,7 +168,7 @@ impl PullRun<'_, '_> {
     fn limited_spans(&self, slot: &AttributeSlot, input: &[u32], keys: &VisitedEntities) -> Vec<(u32, u32)> {
         let limit = slot.limit();
         if let (true, Some(attribute), Some(later)) =
-            (slot.has_default_limit, &slot.attribute, input.get(limit..))
+            (slot.limit == Limit::Default, &slot.attribute, input.get(limit..))
             && input.iter().zip(later).any(|(key, later)| key == later)
         {
             self.pull.governor.warn(truncated(attribute, slot.reverse));
@@ -295,8 +295,7 @@ impl PullRun<'_, '_> {
                 key: key(wildcard, &attribute),
                 attribute: Some(attribute),
                 reverse: false,
-                limit: Some(DEFAULT_LIMIT),
-                has_default_limit: true,
+                limit: Limit::Default,
                 default: None,
                 xform: None,
                 child: ReferencedEntities::Part(child),

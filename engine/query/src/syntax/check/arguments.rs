@@ -133,7 +133,11 @@ fn reading(query: &Query) -> Vec<bool> {
                             call.args.contains(&Arg::Source(SourceId::CALLER))
                         }
                         Clause::Rule(call) => known[call.rule],
-                        Clause::Not(_) | Clause::Or(_) => false,
+                        Clause::Not(_)
+                        | Clause::Or(_)
+                        | Clause::Optional(_)
+                        | Clause::Given(_)
+                        | Clause::Window(_) => false,
                     };
                     Ok(())
                 })

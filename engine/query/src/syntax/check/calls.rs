@@ -108,34 +108,20 @@ fn set_rules(
     for clause in clauses {
         match clause {
             Clause::Rule(call) => set(call)?,
-            Clause::Not(not) => set_rules(&mut not.clauses, set)?,
-            Clause::Or(or) => {
-                for branch in &mut or.branches {
-                    set_rules(branch, set)?;
-                }
-            }
-            Clause::Pattern(_) | Clause::Predicate(_) | Clause::Function(..) => {}
+            _ => clause.bodies_mut().iter_mut().try_for_each(|body| set_rules(body, set))?,
         }
     }
     Ok(())
 }
 
-/// Calls `visit_one` for every clause, including those inside `not` and `or`, in pre-order.
+/// Calls `visit_one` for every clause, including nested ones, in pre-order.
 pub(crate) fn visit(
     clauses: &[Clause],
     visit_one: &mut impl FnMut(&Clause) -> Result<(), Error>,
 ) -> Result<(), Error> {
     for clause in clauses {
         visit_one(clause)?;
-        match clause {
-            Clause::Not(not) => visit(&not.clauses, visit_one)?,
-            Clause::Or(or) => {
-                for branch in &or.branches {
-                    visit(branch, visit_one)?;
-                }
-            }
-            _ => {}
-        }
+        clause.bodies().iter().try_for_each(|body| visit(body, visit_one))?;
     }
     Ok(())
 }

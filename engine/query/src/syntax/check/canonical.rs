@@ -32,7 +32,7 @@ pub(crate) fn order(query: &Query, databases: &[bool]) -> Vec<OrderKey> {
     };
     let mut keys: Vec<usize> = (0..basis.len()).collect();
     keys.compact().sort_by_key(|&column| class(&basis[column]));
-    keys.into_iter().map(|column| OrderKey { column, descending: false }).collect()
+    keys.into_iter().map(|column| OrderKey { column, descending: false, nil_is_greatest: false }).collect()
 }
 
 fn var(term: Term) -> Option<VarId> {

@@ -54,9 +54,7 @@ fn check_depth(query: &Query, components: &[usize]) -> Result<(), Error> {
 fn depth(clauses: &[Clause], of_rules: &[usize]) -> usize {
     let below = |clause: &Clause| match clause {
         Clause::Rule(call) => of_rules.get(call.rule).copied(),
-        Clause::Not(not) => Some(depth(&not.clauses, of_rules)),
-        Clause::Or(or) => or.branches.iter().map(|branch| depth(branch, of_rules)).max(),
-        _ => None,
+        _ => clause.bodies().iter().map(|body| depth(body, of_rules)).max(),
     };
     1 + clauses.iter().filter_map(below).max().unwrap_or(0)
 }
@@ -66,10 +64,10 @@ fn calls<'a>(clauses: &'a [Clause], negated: bool, visit: &mut impl FnMut(&'a Ru
     for clause in clauses {
         match clause {
             Clause::Rule(call) => visit(call, negated),
-            Clause::Not(not) => calls(&not.clauses, true, visit),
-            Clause::Or(or) if let Some((body, _)) = or.as_optional() => calls(body, true, visit),
-            Clause::Or(or) => or.branches.iter().for_each(|branch| calls(branch, negated, visit)),
-            _ => {}
+            Clause::Not(_) | Clause::Optional(_) => {
+                clause.bodies().iter().for_each(|body| calls(body, true, visit))
+            }
+            _ => clause.bodies().iter().for_each(|body| calls(body, negated, visit)),
         }
     }
 }

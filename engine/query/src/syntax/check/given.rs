@@ -106,8 +106,6 @@ impl RoleFinder<'_> {
         for clause in clauses {
             match clause {
                 Clause::Pattern(pattern) => self.pattern(pattern, var, caller),
-                Clause::Not(not) => self.clauses(&not.clauses, var, caller),
-                Clause::Or(or) => or.branches.iter().for_each(|branch| self.clauses(branch, var, caller)),
                 Clause::Rule(call) => {
                     let source = caller.unwrap_or(call.source);
                     for (at, arg) in call.args.iter().enumerate() {
@@ -126,7 +124,7 @@ impl RoleFinder<'_> {
                         self.offer(source, Role::Entity);
                     }
                 }
-                Clause::Predicate(_) | Clause::Function(..) => {}
+                _ => clause.bodies().iter().for_each(|body| self.clauses(body, var, caller)),
             }
         }
     }
@@ -230,6 +228,17 @@ fn substitute(
                 or.branches.iter_mut().for_each(|branch| substitute(branch, databases, takes, resolved));
                 let branches: Vec<&[Clause]> = or.branches.iter().map(Vec::as_slice).collect();
                 (or.join, or.required) = joined(&or.join, or.required, &branches, resolved);
+            }
+            Clause::Optional(optional) => {
+                substitute(&mut optional.clauses, databases, takes, resolved);
+                let mut keys = joined(&Vec::from_iter(optional.join()), 0, &[&optional.clauses], resolved).0;
+                keys.retain(|var| !optional.outputs.contains(var) || optional.keys.contains(var));
+                optional.keys = keys;
+            }
+            Clause::Given(given) => {
+                substitute(&mut given.clauses, databases, takes, resolved);
+                given.shared = joined(&Vec::from_iter(given.join()), 0, &[&given.clauses], resolved).0;
+                given.shared.retain(|var| *var != given.guard);
             }
             _ => {}
         }

@@ -14,7 +14,6 @@ use crate::syntax::ast::{
     Arg, Binding, Branch, Call, Clause, FindElem, Input, Query, Term, VarId, visit_clauses, visit_vars,
 };
 use crate::syntax::parse::{mentions_construct, parse};
-use crate::syntax::window::Window;
 use crate::values::datum::Datum;
 use crate::values::variable::VarSet;
 pub(super) use nil_tests::add_tests;
@@ -106,14 +105,13 @@ impl Subquery {
 impl<'q> Analysis<'q> {
     /// `None` if there are no nullable variables.
     fn of(query: &'q Query) -> Option<Analysis<'q>> {
-        let (mut subqueries, mut has_construct) = (FxHashMap::default(), false);
+        let mut subqueries = FxHashMap::default();
         each_clause(query, &mut |clause| {
             if let Clause::Predicate(call) | Clause::Function(call, _) = clause {
-                has_construct |= call.function.marks_construct();
                 subqueries.extend(Subquery::of_call(query, call).map(|subquery| (call.number, subquery)));
             }
         });
-        if !has_construct && subqueries.is_empty() {
+        if subqueries.is_empty() && !query.has_constructs() {
             return None;
         }
         let mut analysis =
@@ -136,8 +134,7 @@ impl<'q> Analysis<'q> {
     fn find_guards(&mut self) -> bool {
         let mut is_changed = false;
         each_clause(self.query, &mut |clause| {
-            let guard =
-                if let Clause::Or(or) = clause { or.as_given().map(|(guard, _)| guard) } else { None };
+            let guard = if let Clause::Given(given) = clause { Some(given.guard) } else { None };
             let passed = arguments(clause).into_iter().filter(|(at, _)| self.is_guard(clause, *at));
             for var in Vec::from_iter(passed.map(|(_, var)| var).chain(guard)) {
                 is_changed |= self.guards.add(var);
@@ -210,8 +207,8 @@ impl<'q> Analysis<'q> {
     /// The variables that `clause` can bind to nil.
     fn outputs(&self, clause: &Clause, nullable: &VarSet) -> VarSet {
         match clause {
-            Clause::Or(or) if let Some((_, outputs)) = or.as_optional() => outputs.vars().collect(),
-            Clause::Or(or) if or.as_given().is_none() => {
+            Clause::Optional(optional) => optional.outputs.iter().copied().collect(),
+            Clause::Or(or) => {
                 let mut outputs = VarSet::default();
                 for branch in &or.branches {
                     let inner = self.nullable(branch, nullable.clone());
@@ -227,11 +224,9 @@ impl<'q> Analysis<'q> {
                     .map(|(_, var)| var)
                     .collect()
             }
-            Clause::Function(call, binding) if call.function == Function::WINDOW => {
-                let reads_nil = |window: &Window| window.value.is_some_and(|var| nullable.has(var));
-                let may_be_nil =
-                    Window::of(self.query, call).is_ok_and(|it| it.function.may_return_nil(reads_nil(&it)));
-                binding.vars().filter(|_| may_be_nil).collect()
+            Clause::Window(over) => {
+                let reads_nil = over.window.value.is_some_and(|var| nullable.has(var));
+                over.window.function.may_return_nil(reads_nil).then_some(over.result).into_iter().collect()
             }
             Clause::Function(_, binding) if self.is_optional(clause, nullable) => binding.vars().collect(),
             Clause::Function(call, binding) if call.function == Function::Query => {
@@ -254,7 +249,7 @@ impl<'q> Analysis<'q> {
             Clause::Rule(call) => self.nil_params.contains(&(call.rule, at)),
             Clause::Predicate(call) | Clause::Function(call, _) => {
                 let name = call.function.name();
-                call.function == Function::WINDOW || TOTAL.contains(&name) || CONDITIONALS.contains(&name)
+                TOTAL.contains(&name) || CONDITIONALS.contains(&name)
             }
             _ => true,
         };
@@ -292,7 +287,7 @@ fn matched(clauses: &[Clause]) -> VarSet {
 
 /// Each window with the clauses before it, and then the rest.
 fn stages(clauses: &[Clause]) -> impl Iterator<Item = &[Clause]> {
-    clauses.split_inclusive(|clause| clause.as_window().is_some())
+    clauses.split_inclusive(Clause::is_window)
 }
 
 /// Calls `visit` for every clause of `query` and its rules.

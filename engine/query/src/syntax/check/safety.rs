@@ -35,7 +35,7 @@ pub(crate) fn check(query: &Query, databases: &[bool], recent: &[usize]) -> Resu
         }
         visit_vars(clause, &mut |var| named[var.0 as usize] = true);
     }
-    for stage in query.clauses.split_inclusive(|clause| clause.as_window().is_some()) {
+    for stage in query.clauses.split_inclusive(Clause::is_window) {
         if let Some(&first) = safety.run(stage, &mut bound)?.first() {
             return Err(safety.explain(&stage[first], &bound));
         }
@@ -201,6 +201,19 @@ impl<'a> Safety<'a> {
             }
             Clause::Or(or) => Ok(self.unready_branch(or, bound)?.is_none()),
             Clause::Rule(call) => self.call_ready(call, bound),
+            Clause::Optional(optional) => {
+                if !optional.keys.iter().copied().all(is_bound) {
+                    return Ok(false);
+                }
+                let mut inside = only(bound, &Vec::from_iter(optional.join()));
+                let stuck = self.run(&optional.clauses, &mut inside)?;
+                Ok(stuck.is_empty() && optional.outputs.iter().all(|var| inside[var.0 as usize]))
+            }
+            Clause::Given(given) => {
+                let mut inside = only(bound, &Vec::from_iter(given.join()));
+                Ok(given.join().all(is_bound) && self.run(&given.clauses, &mut inside)?.is_empty())
+            }
+            Clause::Window(over) => Ok(over.window.vars().all(is_bound)),
         }
     }
 
@@ -319,9 +332,7 @@ impl<'a> Safety<'a> {
                 return error.at(call.at.0);
             }
         }
-        if let Clause::Or(or) = clause
-            && let Some(error) = self.fault_of_construct(or, bound)
-        {
+        if let Some(error) = self.fault_of_construct(clause, bound) {
             return error;
         }
         let mut missing: Vec<&str> = Vec::new();
@@ -341,11 +352,15 @@ impl<'a> Safety<'a> {
                 let unbound = self.names(call.vars(), bound);
                 (
                     format!("{unbound} is not bound in the call to {}", call_name(call)),
-                    match call.function {
-                        Function::WINDOW => "a window sees the rows of the clauses before it; bind it there",
-                        _ => "bind it with a pattern or an input",
-                    },
+                    "bind it with a pattern or an input",
                 )
+            }
+            Clause::Window(over) => (
+                format!("{} is not bound in the call to over", self.names(over.window.vars(), bound)),
+                "a window sees the rows of the clauses before it; bind it there",
+            ),
+            Clause::Optional(_) | Clause::Given(_) => {
+                (format!("the clause does not bind {names}"), "bind it with a pattern or an input")
             }
             Clause::Not(not) => match not.join.iter().all(|var| bound[var.0 as usize]) {
                 true => (
@@ -377,18 +392,20 @@ impl<'a> Safety<'a> {
     }
 
     /// The error for an `optional` or a `given` that can never run.
-    fn fault_of_construct(&mut self, or: &Or, bound: &BoundVariables) -> Option<Error> {
-        let given = or.as_given().map(|(_, body)| ("given", body));
-        let (name, body) = given.or(or.as_optional().map(|(body, _)| ("optional", body)))?;
-        let missing = self.names(or.join[..or.required].iter().copied(), bound);
+    fn fault_of_construct(&mut self, clause: &Clause, bound: &BoundVariables) -> Option<Error> {
+        let (name, missing, body) = match clause {
+            Clause::Optional(it) => ("optional", self.names(it.keys.iter().copied(), bound), &it.clauses),
+            Clause::Given(it) => ("given", self.names(it.join(), bound), &it.clauses),
+            _ => return None,
+        };
         if !missing.is_empty() {
             let error = Error::new(
                 Code::InsufficientBinding,
                 format!("{missing} is not bound outside the {name} clause"),
             );
-            return Some(error.at(or.at.0).hint("bind it with a pattern or an input"));
+            return Some(error.at(clause.span()).hint("bind it with a pattern or an input"));
         }
-        let mut inside = only(bound, &or.join);
+        let mut inside = only(bound, &free(std::slice::from_ref(clause)));
         let stuck = *self.run(body, &mut inside).ok()?.first()?;
         Some(self.explain(&body[stuck], &inside))
     }

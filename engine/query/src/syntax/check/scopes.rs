@@ -6,22 +6,22 @@
 use annals_edn::{Code, Error};
 
 use super::calls::visit;
-use crate::functions::Function;
-use crate::syntax::ast::{Arg, Binding, Clause, Input, Or, Query, Rule, Term, Var, VarId, visit_vars};
-use crate::syntax::constructs::{given, optional};
+use crate::syntax::ast::{
+    Arg, Binding, Clause, GivenClause, Input, OptionalClause, Query, Rule, Term, Var, VarId, visit_vars,
+};
 use crate::syntax::parse::free;
 use crate::values::variable::VarSet;
 
 /// Completes the constructs of `query`, whose rule calls need not be resolved.
 pub(super) fn resolve(query: &mut Query) -> Result<(), Error> {
-    if query.find_call(Function::marks_construct).is_none() {
+    if !query.has_constructs() {
         return Ok(());
     }
     check_windows(query)?;
     let mut scope = Scope { bound: inputs(query), exported: VarSet::default(), is_in_rule: false };
     let Query { clauses, rules, vars, .. } = query;
     let mut resolver = Resolver { vars, binding_params: rules.iter().map(binding_params).collect() };
-    for stage in clauses.split_inclusive_mut(|clause| clause.as_window().is_some()) {
+    for stage in clauses.split_inclusive_mut(Clause::is_window) {
         scope.bound = resolver.conjunction(stage, &scope)?;
     }
     for Rule { branches, required, .. } in rules {
@@ -44,13 +44,13 @@ fn inputs(query: &Query) -> VarSet {
 }
 
 fn check_windows(query: &Query) -> Result<(), Error> {
-    let reject = &mut |clause: &Clause| match clause.as_window() {
-        Some(_) => {
+    let reject = &mut |clause: &Clause| match clause {
+        Clause::Window(_) => {
             Err(Error::new(Code::InvalidClause, "a window is allowed only at the top level of :where")
                 .at(clause.span())
                 .hint("move it there, or into a subquery: [(q [:find … :where … [(over …) ?x]] $) [[…]]]"))
         }
-        None => Ok(()),
+        _ => Ok(()),
     };
     query
         .rules
@@ -59,15 +59,17 @@ fn check_windows(query: &Query) -> Result<(), Error> {
         .try_for_each(|branch| visit(&branch.clauses, reject))?;
     let mut used = inputs(query);
     for clause in &query.clauses {
-        match clause.as_window() {
-            None => visit(std::slice::from_ref(clause), reject)?,
-            Some((call, result)) if used.has(result) || call.vars().any(|var| var == result) => {
-                let message = format!("{} is used before the window that binds it", query.name(result));
+        match clause {
+            Clause::Window(over)
+                if used.has(over.result) || over.window.vars().any(|var| var == over.result) =>
+            {
+                let message = format!("{} is used before the window that binds it", query.name(over.result));
                 return Err(Error::new(Code::InvalidClause, message)
                     .at(clause.span())
                     .hint("a window sees the rows of the clauses before it; use its result only after it"));
             }
-            Some(_) => {}
+            Clause::Window(_) => {}
+            _ => visit(std::slice::from_ref(clause), reject)?,
         }
         visit_vars(clause, &mut |var| used.extend([var]));
     }
@@ -106,13 +108,18 @@ impl Binders<'_> {
                         args.filter_map(|(_, arg)| if let Term::Var(var) = arg { Some(*var) } else { None }),
                     );
                 }
-                Clause::Or(or) if self.with_optionals || or.as_optional().is_none() => {
+                Clause::Or(or) => {
                     let shared: VarSet = or.join[or.required..].iter().copied().collect();
                     bound.join(
                         &or.branches.iter().fold(shared, |shared, branch| shared.within(&self.of(branch))),
                     );
                 }
-                Clause::Or(_) | Clause::Not(_) | Clause::Predicate(_) => {}
+                Clause::Optional(optional) if self.with_optionals => {
+                    let outputs: VarSet = optional.outputs.iter().copied().collect();
+                    bound.join(&outputs.within(&self.of(&optional.clauses)));
+                }
+                Clause::Window(over) => bound.extend([over.result]),
+                Clause::Optional(_) | Clause::Given(_) | Clause::Not(_) | Clause::Predicate(_) => {}
             }
         }
         bound
@@ -142,7 +149,7 @@ impl Resolver<'_> {
             (0..clauses.len()).partition(|at| has_optional(&clauses[*at]));
         while !optionals.is_empty() {
             // One `optional` can join on the output of another.
-            let has_key = |at: &usize| matches!(&clauses[*at], Clause::Or(or) if or.join.iter().any(|var| scope.bound.has(*var)));
+            let has_key = |at: &usize| free(&clauses[*at..=*at]).iter().any(|var| scope.bound.has(*var));
             let at = optionals.remove(optionals.iter().position(has_key).unwrap_or(0));
             self.clause(&mut clauses[at], &scope)?;
             scope.bound.join(&self.binders(true).of(&clauses[at..=at]));
@@ -157,8 +164,8 @@ impl Resolver<'_> {
 
     fn clause(&mut self, clause: &mut Clause, scope: &Scope) -> Result<(), Error> {
         match clause {
-            Clause::Or(or) if or.as_optional().is_some() => *or = self.optional(or, scope)?,
-            Clause::Or(or) if let Some((guard, _)) = or.as_given() => *or = self.given(guard, or, scope)?,
+            Clause::Optional(optional) => self.optional(optional, scope)?,
+            Clause::Given(given) => self.given(given, scope)?,
             Clause::Or(or) => {
                 let mut inner = scope.clone();
                 inner.bound.extend(or.join[..or.required].iter().copied());
@@ -175,13 +182,13 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    fn optional(&mut self, or: &mut Or, scope: &Scope) -> Result<Or, Error> {
-        let mut body = or.branches.swap_remove(0);
-        self.conjunction(&mut body, scope)?;
+    fn optional(&mut self, optional: &mut OptionalClause, scope: &Scope) -> Result<(), Error> {
+        self.conjunction(&mut optional.clauses, scope)?;
         let (keys, outputs): (Vec<VarId>, Vec<VarId>) =
-            free(&body).into_iter().partition(|var| scope.bound.has(*var));
-        let invalid =
-            |message: &str, hint: &str| Err(Error::new(Code::InvalidClause, message).at(or.at.0).hint(hint));
+            free(&optional.clauses).into_iter().partition(|var| scope.bound.has(*var));
+        let invalid = |message: &str, hint: &str| {
+            Err(Error::new(Code::InvalidClause, message).at(optional.at.0).hint(hint))
+        };
         if outputs.is_empty() {
             let hint = "a pattern that continues from an optional value belongs inside the optional";
             return invalid("the optional has no effect, because other clauses bind all its variables", hint);
@@ -191,11 +198,13 @@ impl Resolver<'_> {
                 "bind one in another clause of the rule, or require it in the head: (rule [?e] ?value)";
             return invalid("the optional has no variable to join on", hint);
         }
-        Ok(optional(keys, outputs, body, or.at))
+        (optional.keys, optional.outputs) = (keys, outputs);
+        Ok(())
     }
 
-    fn given(&mut self, guard: VarId, or: &mut Or, scope: &Scope) -> Result<Or, Error> {
-        let (mut body, mut inner) = (or.branches.swap_remove(1).split_off(1), scope.clone());
+    fn given(&mut self, given: &mut GivenClause, scope: &Scope) -> Result<(), Error> {
+        let (guard, mut body) = (given.guard, std::mem::take(&mut given.clauses));
+        let mut inner = scope.clone();
         // The body cannot bind these, so it requires them.
         inner.bound.extend(scope.exported.iter().chain([guard]));
         self.conjunction(&mut body, &inner)?;
@@ -206,14 +215,18 @@ impl Resolver<'_> {
         rename(&mut body, &|var| {
             *var = locals.iter().position(|local| local == var).map_or(*var, |at| VarId((first + at) as u32));
         });
-        Ok(given(guard, shared, body, or.at))
+        *given = GivenClause::new(guard, shared, body, given.at);
+        Ok(())
     }
 }
 
 /// Whether an `optional` in `clause` can bind a variable for its conjunction.
 fn has_optional(clause: &Clause) -> bool {
-    let Clause::Or(or) = clause else { return false };
-    or.as_optional().is_some() || (or.as_given().is_none() && or.branches.iter().flatten().any(has_optional))
+    match clause {
+        Clause::Optional(_) => true,
+        Clause::Or(or) => or.branches.iter().flatten().any(has_optional),
+        _ => false,
+    }
 }
 
 /// Calls `replace` for every occurrence of a variable.
@@ -244,14 +257,14 @@ fn rename(clauses: &mut [Clause], replace: &dyn Fn(&mut VarId)) {
                     }
                 }
             }
-            Clause::Not(not) => {
-                not.join.iter_mut().for_each(replace);
-                rename(&mut not.clauses, replace);
+            Clause::Not(not) => not.join.iter_mut().for_each(replace),
+            Clause::Or(or) => or.join.iter_mut().for_each(replace),
+            Clause::Optional(OptionalClause { keys, outputs, nil_keys, .. }) => {
+                keys.iter_mut().chain(outputs).chain(nil_keys).for_each(replace);
             }
-            Clause::Or(or) => {
-                or.join.iter_mut().for_each(replace);
-                or.branches.iter_mut().for_each(|branch| rename(branch, replace));
-            }
+            Clause::Given(given) => given.shared.iter_mut().chain([&mut given.guard]).for_each(replace),
+            Clause::Window(_) => unreachable!("a nested window has been rejected"),
         }
+        clause.bodies_mut().iter_mut().for_each(|body| rename(body, replace));
     }
 }

@@ -7,9 +7,7 @@ use annals_edn::{Code, Edn, Error, Node, Span};
 use super::clauses::{conjunction, free};
 use super::names::Names;
 use super::{is_symbol, variable};
-use crate::functions::Function;
-use crate::syntax::ast::{Arg, At, Binding, Call, Clause};
-use crate::syntax::constructs::{given, optional};
+use crate::syntax::ast::{At, Clause, GivenClause, OptionalClause, WindowClause};
 use crate::syntax::window::Window;
 
 pub(super) const WINDOW: &str = "over";
@@ -36,10 +34,17 @@ pub(super) fn clause(
     names: &mut Names,
 ) -> Result<Clause, Error> {
     let (guard, body) = (guard.and_then(variable).map(|name| names.var(name)), conjunction(body, names)?);
-    Ok(Clause::Or(match guard {
-        Some(guard) => given(guard, free(&body), body, At(form.span)),
-        None => optional(Vec::new(), free(&body), body, At(form.span)),
-    }))
+    let (vars, at) = (free(&body), At(form.span));
+    Ok(match guard {
+        Some(guard) => Clause::Given(GivenClause::new(guard, vars, body, at)),
+        None => Clause::Optional(OptionalClause {
+            keys: Vec::new(),
+            outputs: vars,
+            nil_keys: Vec::new(),
+            clauses: body,
+            at,
+        }),
+    })
 }
 
 /// The clause `form`, given the arguments of `over` and what follows that call.
@@ -49,20 +54,15 @@ pub(super) fn window(
     rest: &[Edn],
     names: &mut Names,
 ) -> Result<Clause, Error> {
-    let mut operands = vec![Arg::Const(names.constant(&Edn::vector(args.to_vec()), true))];
-    Window::parse(args, at, &mut |name| {
-        let var = names.var(name);
-        operands.push(Arg::Var(var));
-        var
-    })?;
+    let window = Window::parse(args, at, &mut |name| names.var(name))?;
     let result = if let [result] = rest { variable(result) } else { None };
     let result = result.ok_or_else(|| {
         Error::new(Code::InvalidClause, "a window must bind one variable")
             .at(form.span)
             .hint("write [(over …) ?result], and filter by ?result in a later clause")
     })?;
-    let call = Call { function: Function::WINDOW, args: operands, number: names.call(), at: At(form.span) };
-    Ok(Clause::Function(call, Binding::Scalar(names.var(result))))
+    let text = Vec::from_iter(args.iter().map(Edn::to_string)).join(" ");
+    Ok(Clause::Window(Box::new(WindowClause { window, text, result: names.var(result), at: At(form.span) })))
 }
 
 /// Whether a query may use one of these constructs. It is much faster than parsing it.

@@ -11,7 +11,6 @@ use super::{called, fraction, invalid, is_symbol, variable};
 use crate::batches::sort::SortKey;
 use crate::functions::{Aggregate, PERCENTILE};
 use crate::syntax::ast::{Find, FindElem, OrderKey, VarId};
-use crate::syntax::constructs::nil_is_greatest;
 
 const DIRECTIONS: &str = "the sort direction must be :asc or :desc";
 
@@ -20,17 +19,21 @@ pub(crate) fn order_by(
     sections: &Sections<'_>,
     find: &Find,
     with: &[VarId],
-    names: &mut Names,
+    names: &Names,
 ) -> Result<Vec<OrderKey>, Error> {
     let Some(part) = sections.order_by else { return Ok(Vec::new()) };
     let keys = sort_keys(part.forms, &mut |form| match form.as_keyword() {
         Some(_) => Err(invalid(form.span, DIRECTIONS)),
         None => column(form, find, with, names),
     })?;
-    for (number, _) in keys.iter().enumerate().filter(|(_, key)| key.nil_is_greatest) {
-        names.constant(&nil_is_greatest(number), true);
-    }
-    Ok(keys.iter().map(|key| OrderKey { column: key.column, descending: key.descending }).collect())
+    Ok(keys
+        .iter()
+        .map(|key| OrderKey {
+            column: key.column,
+            descending: key.descending,
+            nil_is_greatest: key.nil_is_greatest,
+        })
+        .collect())
 }
 
 /// Whether the keyword `name` modifies the sort key before it.

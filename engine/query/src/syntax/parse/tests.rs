@@ -86,7 +86,10 @@ fn a_section_without_anything_in_it_is_none() {
 #[test]
 fn order_by_takes_columns_with_directions_in_any_brackets() {
     let keys = |text: &str| query(text).order_by;
-    let wanted = [OrderKey { column: 1, descending: true }, OrderKey { column: 0, descending: false }];
+    let wanted = [
+        OrderKey { column: 1, descending: true, nil_is_greatest: false },
+        OrderKey { column: 0, descending: false, nil_is_greatest: false },
+    ];
     assert_eq!(keys("[:find ?a (sum ?b) :in [[?a ?b]] :order-by (sum ?b) :desc ?a]"), wanted);
     assert_eq!(keys("[:find ?a (sum ?b) :in [[?a ?b]] :order-by [[(sum ?b) :desc] [?a :asc]]]"), wanted);
     assert_eq!(query("[:find ?a :in [?a ...] :limit 5 :offset 2]").limit, Some(5));

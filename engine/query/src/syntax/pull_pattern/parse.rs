@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
-use super::{DEFAULT_LIMIT, ORDER, Pattern, Spec, Sub, Wildcard, Xform};
-use crate::batches::sort::SortKey;
+use super::{Ignored, Limit, Order, Pattern, Spec, Sub, Wildcard, Xform};
+use crate::syntax::ast::At;
 use crate::syntax::parse::order::{is_sort_option, sort_keys};
 
 impl Pattern {
@@ -16,7 +16,9 @@ impl Pattern {
     /// with a span. A string can also cause an `EDN_…` error.
     pub fn parse(form: &Edn) -> Result<Pattern, Error> {
         match &form.node {
-            Node::Str(text) => pattern(&annals_edn::read_one(text)?),
+            Node::Str(text) => {
+                Ok(Pattern { quoted: Some(At(form.span)), ..pattern(&annals_edn::read_one(text)?)? })
+            }
             _ => pattern(form),
         }
     }
@@ -29,7 +31,16 @@ fn pattern(form: &Edn) -> Result<Pattern, Error> {
         Node::Map(_) => &[],
         _ => return Err(Error::new(Code::InvalidPull, "a pull pattern must be a vector").at(form.span)),
     };
-    let mut pattern = Pattern { wildcard: None, id: None, specs: Vec::with_capacity(items.len()) };
+    let mut pattern = Pattern {
+        wildcard: None,
+        id: None,
+        specs: Vec::with_capacity(items.len()),
+        ignored: Vec::new(),
+        quoted: None,
+    };
+    if form.as_map().is_some_and(|entries| !entries.is_empty()) {
+        pattern.ignored.push(Ignored::Map(At(form.span)));
+    }
     for item in items {
         element(item, &mut pattern)?;
     }
@@ -109,8 +120,17 @@ fn named(form: &Edn, pattern: &mut Pattern) -> Result<Option<Spec>, Error> {
         Some(attr) => (attr, true),
         None => (name, false),
     };
-    let limit = Some(DEFAULT_LIMIT);
-    Ok(Some(Spec { attr, reverse, key, limit, default: None, xform: None, sub: None }))
+    Ok(Some(Spec {
+        attr,
+        reverse,
+        key,
+        limit: Limit::Default,
+        order: Order::default(),
+        default: None,
+        xform: None,
+        sub: None,
+        at: At(form.span),
+    }))
 }
 
 /// The attribute that `:ns/_name` reverses.
@@ -136,7 +156,7 @@ fn legacy_spec(form: &Edn, name: &str, rest: &[Edn], pattern: &mut Pattern) -> R
     let [attribute, value] = rest else { return Err(invalid(form)) };
     let Some(mut spec) = attribute_spec(attribute, pattern)? else { return Ok(None) };
     match name {
-        "limit" => spec.set_limit(limit(value)?),
+        "limit" => spec.limit = limit(value)?,
         _ => spec.default = default(value),
     }
     Ok(Some(spec))
@@ -168,31 +188,18 @@ fn with_options(
         };
         match option {
             "as" if !pair[1].is_nil() => spec.key.node = pair[1].node.clone(),
-            "limit" => spec.set_limit(limit(&pair[1])?),
+            "limit" => spec.limit = limit(&pair[1])?,
             "default" => spec.default = default(&pair[1]),
             "xform" => spec.xform = Some(xform(&pair[1])?),
-            "order-by" => {
-                order(&pair[1])?;
-                let (attr, key) = (Keyword::new(ORDER), pair[1].clone());
-                pattern.specs.push(Spec {
-                    attr,
-                    reverse: false,
-                    key,
-                    limit: None,
-                    default: None,
-                    xform: None,
-                    sub: None,
-                });
-            }
-            // Unknown options are ignored, as in Datomic.
-            _ => {}
+            "as" => {}
+            "order-by" => spec.order = order(&pair[1])?,
+            unknown => pattern.ignored.push(Ignored::Option(unknown.to_owned(), At(pair[0].span))),
         }
     }
     Ok(Some(spec))
 }
 
-/// The value of `:order-by`: attributes, and the sort keys whose columns index them.
-pub(super) fn order(form: &Edn) -> Result<(Vec<Keyword>, Vec<SortKey>), Error> {
+fn order(form: &Edn) -> Result<Order, Error> {
     let keyword = |form: &Edn| match form.as_str().and_then(|text| text.strip_prefix(':')) {
         Some(name) => Edn { node: Node::Keyword(Keyword::new(name)), span: form.span },
         None => form.clone(),
@@ -201,7 +208,7 @@ pub(super) fn order(form: &Edn) -> Result<(Vec<Keyword>, Vec<SortKey>), Error> {
     let mut attributes = Vec::new();
     let keys = sort_keys(&forms, &mut |key| match key.as_keyword() {
         Some(name) if !is_sort_option(name.as_str()) && reversed(name).is_none() => {
-            attributes.push(name.clone());
+            attributes.push((name.clone(), At(key.span)));
             Ok(attributes.len() - 1)
         }
         _ => Err(Error::new(
@@ -211,13 +218,13 @@ pub(super) fn order(form: &Edn) -> Result<(Vec<Keyword>, Vec<SortKey>), Error> {
         .at(key.span)
         .hint("write :order-by :some/attribute, or :order-by [:some/attribute :desc :other/attribute]")),
     })?;
-    Ok((attributes, keys))
+    Ok(Order { attributes, keys })
 }
 
-fn limit(form: &Edn) -> Result<Option<i64>, Error> {
+fn limit(form: &Edn) -> Result<Limit, Error> {
     match form.node {
-        Node::Nil => Ok(None),
-        Node::Long(n) if n >= 0 => Ok(Some(n)),
+        Node::Nil => Ok(Limit::Unlimited),
+        Node::Long(n) if n >= 0 => Ok(Limit::At(n)),
         _ => Err(Error::new(Code::InvalidAttrSpec, "a pull limit must be a non-negative integer or nil")
             .at(form.span)
             .hint("write :limit nil to return all values")),

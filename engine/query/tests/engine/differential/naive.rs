@@ -194,7 +194,7 @@ impl Naive<'_> {
             Clause::Function(..) => 1,
             Clause::Predicate(_) => 2,
             Clause::Or(_) => 3,
-            Clause::Not(_) => 4,
+            _ => 4,
         });
         while !pending.is_empty() {
             if rows.is_empty() {
@@ -251,6 +251,9 @@ impl Naive<'_> {
                     if self.conjunction(&not.clauses, vec![inside])?.is_empty() {
                         found.push(row.clone());
                     }
+                }
+                Clause::Optional(_) | Clause::Given(_) | Clause::Window(_) => {
+                    unreachable!("no query has one")
                 }
                 Clause::Or(or) => {
                     for branch in &or.branches {

@@ -55,7 +55,7 @@ impl Walked {
         let count = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let asked =
             IndexPull { reverse: request.reverse, offset: count(skip), limit: limit.map(count), ..asked };
-        let warnings = reported(&main, pattern_warnings(&db, &selector));
+        let warnings = reported(&main, pattern_warnings(&db, &asked.selector));
         Ok(Walked { db, asked, selector: main, warnings, job })
     }
 }

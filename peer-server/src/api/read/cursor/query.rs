@@ -33,7 +33,7 @@ use super::warnings::{observed, with_warnings};
 use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::QUERY_BYTES;
-use crate::api::read::plans::{CachedQueries, ParsedPattern, Plans, parse_pattern};
+use crate::api::read::plans::{CachedQueries, Plans};
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
 use crate::api::read::result_version;
 use crate::scheduler::Job;
@@ -166,7 +166,7 @@ impl Ask {
         if !prepared.is_simple() && job.abandon_inline() {
             return Err(Error::new(Code::Cancelled, "the query needs a worker"));
         }
-        let warnings = reported(&self.texts, query_warnings((&prepared, self.texts.main()), &self.arguments));
+        let warnings = reported(&self.texts, query_warnings(&prepared, &self.arguments));
         let position = position(&self.window)?;
         let needed = self.window.limit.map(|limit| limit.saturating_add(self.window.skip));
         let page =
@@ -401,28 +401,20 @@ fn mentions(form: &Edn, names: &[&str]) -> bool {
         || form.as_map().unwrap_or_default().iter().any(|(_, value)| mentions(value, names))
 }
 
-/// Pulls each entity of a request.
-///
-/// # Errors
-/// An invalid pattern or entity identifier; `CANCELLED`.
-pub fn pull(db: &Db, request: &v1::PullRequest, job: &Job) -> Result<Vec<v1::Value>> {
-    Ok(pull_with_warnings(db, request, parse_pattern(&request.pattern), job)?.0)
-}
-
-/// As [`pull`], given the outcome of parsing the pattern. Also returns the likely mistakes.
-pub(crate) fn pull_with_warnings(
+/// Pulls each entity of a request, given the outcome of parsing its pattern. Also returns the likely mistakes.
+pub(crate) fn pull(
     db: &Db,
     request: &v1::PullRequest,
-    parsed: Result<ParsedPattern>,
+    parsed: Result<Arc<annals_peer::query::Pattern>>,
     job: &Job,
 ) -> Result<(Vec<v1::Value>, Vec<v1::WarningDetail>)> {
     let main = Texts::new("pattern", &request.pattern);
-    let (pattern, form) = &*parsed.map_err(|error| main.told(error))?;
+    let pattern = &*parsed.map_err(|error| main.told(error))?;
     let (entities, texts) = entities(db, main, &request.entities, &request.entity_refs)?;
     let pull = Pull::new(db, pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
     let pulled =
         pull.and_then(|mut pull| pull.run_identified(&entities)).map_err(|error| texts.told(error))?;
-    let mut warnings = reported(&texts, pattern_warnings(db, form));
+    let mut warnings = reported(&texts, pattern_warnings(db, pattern));
     warnings.extend(observed(job, &texts, &[]));
     Ok((pulled.iter().map(from_edn).collect(), warnings))
 }

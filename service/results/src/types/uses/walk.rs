@@ -109,9 +109,8 @@ impl Walk<'_> {
                 Clause::Pattern(pattern) => self.pattern(pattern),
                 Clause::Predicate(call) => self.call(call, &Binding::Blank),
                 Clause::Function(call, binding) => self.call(call, binding),
-                Clause::Not(not) => self.clauses(&not.clauses),
-                Clause::Or(or) => or.branches.iter().for_each(|branch| self.clauses(branch)),
                 Clause::Rule(call) => self.rule(call),
+                _ => clause.bodies().iter().for_each(|body| self.clauses(body)),
             }
         }
     }

@@ -7,8 +7,8 @@ use annals_edn::{Code, Error};
 use super::{Lowering, Scope};
 use crate::functions::Function;
 use crate::plan::logical::{Conjunction, Fixed, InputPattern, Node};
-use crate::syntax::ast::{Binding, Clause, Input, Or};
-use crate::syntax::constructs::with_inner_joins;
+use crate::syntax::ast::{Binding, Clause, GivenClause, Input, Or};
+use crate::syntax::constructs::{implied_call, is_present, with_inner_joins};
 use crate::values::variable::VarId;
 
 impl Lowering<'_> {
@@ -69,25 +69,30 @@ impl Lowering<'_> {
         Node::Rows(InputPattern { input, slots, collection, resolved })
     }
 
-    /// Lowers the `given` that `or` represents.
     pub(super) fn given(
         &mut self,
-        or: &Or,
-        (guard, body): (VarId, &[Clause]),
+        given: &GivenClause,
         scope: &mut Scope,
         out: &mut Conjunction,
     ) -> Result<(), Error> {
-        let guard = self.var(guard, &mut scope.names, scope.open);
+        let is_absent = vec![Clause::Predicate(implied_call(Function::IS_ABSENT, [given.guard], given.at))];
+        let guard = self.var(given.guard, &mut scope.names, scope.open);
         let clauses = match self.guards.get(&self.plain(guard)) {
-            Some(true) => body,
-            Some(false) => &or.branches[0],
+            Some(true) => &given.clauses,
+            Some(false) => &is_absent,
             // Such a rule receives nil for an identifier that matches nothing.
             None if self.component.is_some() => {
                 return Err(Error::new(Code::InvalidRule, "given is not allowed in a recursive rule")
-                    .at(or.at.0)
+                    .at(given.at.0)
                     .hint("apply the filter to the result of the rule"));
             }
-            None => return self.or(or, scope, out),
+            // Each row decides for itself.
+            None => {
+                let body = [&[is_present(given.guard, given.at)], &given.clauses[..]].concat();
+                let join = Vec::from_iter(given.join());
+                let or = Or { required: join.len(), join, branches: vec![is_absent, body], at: given.at };
+                return self.or(&or, scope, out);
+            }
         };
         with_inner_joins(clauses).iter().try_for_each(|clause| self.clause_in(clause, scope, out))
     }

@@ -6,10 +6,10 @@ use rustc_hash::FxHashMap;
 use super::inputs::drop_absent_filters;
 use super::names::OuterNames;
 use super::{Lowering, Scope};
+use crate::functions::Function;
 use crate::plan::logical::{Conjunction, Node, Stage};
 use crate::syntax::ast::{Binding, Clause, SourceId, visit_vars};
-use crate::syntax::constructs::with_inner_joins;
-use crate::syntax::window::Window;
+use crate::syntax::constructs::{implied_call, with_inner_joins};
 use crate::values::variable::VarSet;
 
 impl Lowering<'_> {
@@ -21,11 +21,11 @@ impl Lowering<'_> {
         let (mut rows, mut outer) = (VarSet::default(), OuterNames::default());
         let mut left = self.query.clauses.as_slice();
         loop {
-            let end = left.iter().position(|clause| clause.as_window().is_some());
+            let end = left.iter().position(Clause::is_window);
             let (clauses, rest) = left.split_at(end.unwrap_or(left.len()));
-            let window = rest.first().and_then(Clause::as_window);
+            let window = if let Some(Clause::Window(over)) = rest.first() { Some(over) } else { None };
             clauses.iter().for_each(|clause| visit_vars(clause, &mut |var| rows.extend([var])));
-            rows.extend(window.into_iter().flat_map(|(call, _)| call.vars()));
+            rows.extend(window.into_iter().flat_map(|over| over.window.vars()));
             let mut nodes = take_inputs(&mut inputs, &mut rows, window.is_none());
             with_inner_joins(clauses)
                 .iter()
@@ -34,10 +34,12 @@ impl Lowering<'_> {
             self.resolve_names(&mut nodes, &outer);
             let earlier = stages.last_mut().map_or(&mut main, |stage| &mut stage.nodes);
             *earlier = nodes;
-            let Some((call, result)) = window else { return Ok((main, stages)) };
+            let Some(over) = window else { return Ok((main, stages)) };
             self.enter(&rest[0])?;
-            let node = Node::Bind(self.call(call, &mut scope), Binding::Scalar(result));
-            let window = Window::of(self.query, call)?.renamed(|var| self.plain(var));
+            let result = over.result;
+            let call = implied_call(Function::WINDOW, over.window.vars(), over.at);
+            let node = Node::Bind(self.call(&call, &mut scope), Binding::Scalar(result));
+            let window = over.window.clone().renamed(|var| self.plain(var));
             let own = rows.without(&self.fixed.iter().map(|(var, _)| *var).collect());
             rows.add(result);
             outer = self.names_after(&[earlier.as_slice(), &[node]].concat(), &outer, rows.clone());

@@ -3,8 +3,8 @@
 //! A predicate, a rule, a pattern or a join on one gets a test for nil, and a function becomes an `optional` of its own.
 
 use super::{Analysis, arguments, matched, stages};
-use crate::syntax::ast::{At, Clause, Input, Or, Query, VarId};
-use crate::syntax::constructs::{is_present, optional};
+use crate::syntax::ast::{At, Clause, Input, OptionalClause, Query, VarId};
+use crate::syntax::constructs::is_present;
 use crate::values::variable::VarSet;
 
 /// Adds the tests for nil to `query`.
@@ -41,7 +41,7 @@ impl Analysis<'_> {
             // A pattern on a collection could match nil.
             let mut joined = missing.within(&matched(stage));
             // Two clauses that bind one variable are joined on it, and a missing value equals no other.
-            for clause in stage.iter().filter(|clause| as_disjunction(clause).is_none()) {
+            for clause in stage.iter().filter(|clause| !matches!(clause, Clause::Or(_))) {
                 let outputs = self.outputs(clause, &nullable).within(&nullable);
                 joined.extend(outputs.iter().filter(|var| !bound.add(*var) || binds_twice(clause, *var)));
             }
@@ -52,7 +52,7 @@ impl Analysis<'_> {
                 let ordinary = VarSet::from_iter(binding.vars()).without(&self.outputs(clause, &nullable));
                 joined.join(&ordinary.within(&nullable).within(&bound));
             }
-            let window = tested.pop_if(|last| last.as_window().is_some());
+            let window = tested.pop_if(|last| last.is_window());
             tested.extend(joined.iter().map(|var| is_present(var, At(stage[0].span()))));
             all.extend(tested.into_iter().chain(window));
         }
@@ -65,7 +65,7 @@ impl Analysis<'_> {
         match &mut clause {
             Clause::Not(not) => not.clauses = self.tested(&not.clauses, nullable.clone(), nullable),
             // Each branch tests its own joins, because another may accept nil.
-            Clause::Or(or) if as_disjunction(original).is_some() => {
+            Clause::Or(or) => {
                 let is_own =
                     |var: &VarId| or.branches.iter().all(|it| it.iter().any(|clause| binds(clause, *var)));
                 let own: VarSet =
@@ -76,12 +76,13 @@ impl Analysis<'_> {
                     .for_each(|branch| *branch = self.tested(branch, outer.clone(), &outer));
                 bound.join(&own);
             }
-            Clause::Or(or) => {
-                let outputs = or.as_optional().into_iter().flat_map(|(_, outputs)| outputs.vars());
-                let inner = nullable.without(&outputs.chain(or.as_given().map(|(guard, _)| guard)).collect());
-                or.branches
-                    .iter_mut()
-                    .for_each(|branch| *branch = self.tested(branch, inner.clone(), &inner));
+            Clause::Optional(optional) => {
+                let inner = nullable.without(&optional.outputs.iter().copied().collect());
+                optional.clauses = self.tested(&optional.clauses, inner.clone(), &inner);
+            }
+            Clause::Given(given) => {
+                let inner = nullable.without(&VarSet::from_iter([given.guard]));
+                given.clauses = self.tested(&given.clauses, inner.clone(), &inner);
             }
             _ => {}
         }
@@ -91,17 +92,12 @@ impl Analysis<'_> {
             Clause::Function(call, binding) if self.is_optional(original, nullable) => {
                 let [keys, outputs] = [call.vars().collect(), binding.vars().collect()]
                     .map(|vars: VarSet| vars.iter().collect());
-                all.push(Clause::Or(optional(keys, outputs, body.collect(), at).only_for_nil(&strict)));
+                let (nil_keys, clauses) = (strict.iter().collect(), body.collect());
+                all.push(Clause::Optional(OptionalClause { keys, outputs, nil_keys, clauses, at }));
             }
             _ => all.extend(body),
         }
     }
-}
-
-/// An `or` that is neither an `optional` nor a `given`.
-fn as_disjunction(clause: &Clause) -> Option<&Or> {
-    let Clause::Or(or) = clause else { return None };
-    (or.as_optional().is_none() && or.as_given().is_none()).then_some(or)
 }
 
 /// Whether `clause` can give `var` a value.
@@ -111,6 +107,9 @@ fn binds(clause: &Clause, var: VarId) -> bool {
         Clause::Function(_, binding) => binding.vars().any(|it| it == var),
         Clause::Rule(_) => arguments(clause).iter().any(|(_, it)| *it == var),
         Clause::Or(or) => or.branches.iter().all(|branch| branch.iter().any(|clause| binds(clause, var))),
+        Clause::Optional(optional) => {
+            optional.outputs.contains(&var) && optional.clauses.iter().any(|clause| binds(clause, var))
+        }
         _ => false,
     }
 }

@@ -40,6 +40,8 @@ struct Flattener<'a> {
     schema: &'a Arc<Schema>,
     /// the number of conjunctions so far
     conjunctions: u32,
+    /// whether it has met an `optional`, a `given` or a window
+    has_construct: bool,
 }
 
 impl Flow {
@@ -52,7 +54,8 @@ impl Flow {
         let mut shapes = vec![InputShape::Db(schema.clone()); call.sources];
         shapes.resize(query.inputs.len(), InputShape::Data);
         let checked = &check(&query, Some(&call.rules), &shapes)?;
-        let mut flattener = Flattener { flow: Flow::default(), schema, conjunctions: 0 };
+        let mut flattener =
+            Flattener { flow: Flow::default(), schema, conjunctions: 0, has_construct: false };
         let mut scope = Scope::of(&checked.query);
         let site = Site {
             span: Span::NONE,
@@ -67,9 +70,7 @@ impl Flow {
         flattener.parameters(call, &mut scope, &site);
         flattener.query(checked, &mut scope, &site);
         let mut flow = flattener.flow;
-        let is_construct =
-            |atom: &Atom| matches!(atom.form, Form::Call { function, .. } if function.marks_construct());
-        if flow.atoms.iter().any(is_construct) {
+        if flattener.has_construct {
             return Err(crate::database_hooks::predicate::unsupported_construct());
         }
         if flow.atoms.len() > MAX_ATOMS {
@@ -212,6 +213,7 @@ impl Flattener<'_> {
                 or.branches.iter().for_each(|branch| self.conjunction(branch, scope, &site));
             }
             Clause::Rule(call) => self.rule(call, scope, site),
+            Clause::Optional(_) | Clause::Given(_) | Clause::Window(_) => self.has_construct = true,
         }
     }
 
