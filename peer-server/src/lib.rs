@@ -12,6 +12,8 @@
 //! transactors; [`api`] the operations; [`grpc`] the gRPC front end; [`http`](mod@crate::http) the HTTP front ends;
 //! `metrics`; [`server`] startup and shutdown. `flags` and `http` need the
 //! default feature `http`, which an embedded database turns off.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 pub mod activity;
 pub mod api;

@@ -14,6 +14,8 @@
 //! the worker that prepares values for readers. [`roots`] opens published roots,
 //! [`spill`] provides disk space for large queries, [`Stores`] serves the databases in stores, and [`open`] opens one
 //! without a runtime. `loss_report` reports the databases that have lost a segment, and `warming` shares hot leaves.
+//!
+//! Except for [`open`], this crate is internal to Annals: its items can change in any release.
 
 mod database;
 pub mod databases;

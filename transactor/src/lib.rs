@@ -18,6 +18,8 @@
 //! | [`membership`] | Bootstrap, and adding, replacing and removing members |
 //! | [`service`] | The gRPC services |
 //! | [`node`] | Startup, shutdown, readiness and metrics |
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod clock;
 mod encoding;

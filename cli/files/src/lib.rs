@@ -17,6 +17,8 @@
 //! | [`sheet`], [`workbook`] | A sheet as text; the reader of workbooks. The reader of another format belongs here. |
 //! | [`source`] | Detects the format and finds the records |
 //! | [`evidence`], [`plan`], [`precision`] | Summaries of columns; their attributes and entities; checks of a plan |
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 pub mod cell;
 pub mod evidence;

@@ -16,6 +16,8 @@
 //! | [`selection`], [`spool`], [`survey`] | The tables to import, with their queries; a copy of their rows; the first pass |
 //! | [`mapping`] | Attributes, keys and references, and the plan that the user sees |
 //! | [`import`] | The second pass, and checksums |
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod catalog;
 mod import;

@@ -9,6 +9,8 @@
 //! `rejections`, `ids` (provisional ids), `prediction`, `checks` (conflicts), `resolution`, `drafts`, `local` (local
 //! subscriptions), `journal` (store writes), `connection` and `replica`.
 //! [`Follower`] shares `local`, and reads a published store instead of a server.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod checks;
 mod components;

@@ -21,6 +21,8 @@
 //! | [`database`] | The public database value |
 //! | [`layout`] | The other files of a store, and the rules for reading them |
 //! | [`identify`], `notation`, [`build`](mod@build), [`tx`], [`components`] | Operations on a database value |
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod attribute_columns;
 pub mod build;

@@ -7,6 +7,8 @@
 //! Modules: [`tree`] (syntax tree), [`reader`] (parsing), [`instant`] (dates and times), [`writer`] (printing),
 //! [`error`] (error kinds and codes), [`mod@render`] (errors with a source excerpt), `warning` (likely mistakes),
 //! [`suggest`] (spelling suggestions) and `dialect` (the rules for the text of a request).
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod dialect;
 pub mod error;

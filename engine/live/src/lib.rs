@@ -7,6 +7,8 @@
 //! and delivers the differences. From lowest to highest, the layers are `rows` (encoded rows), `answer` (results and
 //! their differences), `subject` (what is evaluated), `evaluate` (evaluation by slices), `explain` (what a subscription
 //! costs) and `registry` (shared results, and the streams that subscribe to them).
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod answer;
 mod evaluate;

@@ -8,6 +8,8 @@
 //! `warnings` (likely mistakes), [`sources`] (data sources), [`mod@pull`] (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output),
 //! [`result`] (result construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the
 //! database).
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod batches;
 mod database_hooks;

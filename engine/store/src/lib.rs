@@ -33,6 +33,8 @@
 //! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
 //! `transfer` finds and reads lists of segments for another process, and `restored` names restored databases.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 // Retries and the counters of requests are used only by the remote backends.
 #![cfg_attr(not(feature = "cloud"), allow(dead_code, unused_imports))]

@@ -2,7 +2,6 @@
 
 use annals_edn::{Code, Error};
 use annals_transport::timed;
-use annals_wire::sizes::{settled, taken};
 use annals_wire::v1::query_service_server::QueryService;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;
@@ -99,12 +98,10 @@ impl QueryService for Service {
     }
 
     async fn pull(&self, request: Request<v1::PullRequest>) -> Reply<v1::PullResponse> {
-        let request = settled(request, |m| &mut m.answer_bytes);
         reply(self.api.pull(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
     async fn entity(&self, request: Request<v1::EntityRequest>) -> Reply<v1::EntityResponse> {
-        let request = settled(request, |m| &mut m.answer_bytes);
         reply(self.api.entity(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
@@ -113,15 +110,14 @@ impl QueryService for Service {
     }
 
     async fn speculate(&self, request: Request<v1::SpeculateRequest>) -> Reply<v1::SpeculateResponse> {
-        let request = settled(request, |m| &mut m.answer_bytes);
         reply(self.api.speculate(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
     async fn with(&self, request: Request<v1::WithRequest>) -> Reply<v1::WithResponse> {
-        let (caller, answer_bytes) = (caller(&request)?, taken(&request));
+        let caller = caller(&request)?;
         let v1::WithRequest { database, timeout_ms } = timed(request, |m| &mut m.timeout_ms);
         let response =
-            self.api.speculate(&caller, v1::SpeculateRequest { database, timeout_ms, answer_bytes }).await;
+            self.api.speculate(&caller, v1::SpeculateRequest { database, timeout_ms, answer_bytes: 0 }).await;
         let v1::SpeculateResponse { incarnation, basis_t, reports, .. } = response.map_err(status_of)?;
         reply(Ok(v1::WithResponse { incarnation, basis_t, reports }))
     }

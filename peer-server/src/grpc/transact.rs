@@ -6,7 +6,6 @@ use annals_transactions::stream::split_first;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::telemetry::traces::ForwardedStream;
 use annals_transport::timed;
-use annals_wire::sizes::settled;
 use annals_wire::v1;
 use annals_wire::v1::transact_service_server::TransactService;
 use futures_util::{StreamExt, TryStreamExt};
@@ -26,7 +25,6 @@ impl TransactService for Service {
     type TransactManyStream = Outcomes;
 
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
-        let request = settled(request, |m| &mut m.answer_bytes);
         reply(self.api.transact(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 

@@ -19,6 +19,8 @@
 //!
 //! The default features `server` and `ca` enable the server half and the built-in CA. The thin client turns both off.
 //! `server` consists of `listener`, which is all that an embedded database needs, and `jwt` and `otlp`.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 // Some crate-private items of the lower layers are used only by the server.
 #![cfg_attr(not(all(feature = "jwt", feature = "otlp")), allow(dead_code))]

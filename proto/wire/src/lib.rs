@@ -8,6 +8,8 @@
 //! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
 //! datoms). The thin client builds without it. The default feature `grpc` adds the services and everything else that
 //! needs tonic. The WebAssembly module builds without it.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 #[cfg(feature = "db")]
 pub mod db;

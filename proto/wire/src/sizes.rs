@@ -8,34 +8,8 @@ use crate::v1;
 
 /// The default maximum message size of gRPC libraries.
 pub const ANSWER_BYTES: u32 = 4 << 20;
-/// The maximum message size of the first Rust client, which predates the `answer_bytes` field.
-#[cfg(feature = "grpc")]
-const FIRST_CLIENT_BYTES: u32 = 64 << 20;
 /// The space reserved for the rest of the response around a report.
 const ENVELOPE_BYTES: usize = 64;
-
-/// The size limit of a caller that does not specify one, inferred from its gRPC library.
-#[cfg(feature = "grpc")]
-#[must_use]
-pub fn taken<M>(request: &tonic::Request<M>) -> u32 {
-    let agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
-    if agent.is_some_and(|agent| agent.starts_with("tonic/")) { FIRST_CLIENT_BYTES } else { ANSWER_BYTES }
-}
-
-/// Sets the caller's default size limit in a request that does not specify one.
-#[cfg(feature = "grpc")]
-#[must_use]
-pub fn settled<M>(
-    mut request: tonic::Request<M>,
-    answer_bytes: impl FnOnce(&mut M) -> &mut u32,
-) -> tonic::Request<M> {
-    let taken = taken(&request);
-    let asked = answer_bytes(request.get_mut());
-    if *asked == 0 {
-        *asked = taken;
-    }
-    request
-}
 
 /// The maximum response size in bytes. `asked` is 0 if the client did not specify a limit.
 #[must_use]

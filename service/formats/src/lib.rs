@@ -9,6 +9,8 @@
 //! Modules: `view` (one interface to forms and cells, for all writers), `text` (scalars as text), `syntax` (tokens, and
 //! the checks that all readers share), `footprint` (the memory that reading will take), and one module per format:
 //! [`json`], [`edn`], [`csv`] and [`transit`].
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod footprint;
 mod syntax;

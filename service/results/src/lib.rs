@@ -4,6 +4,8 @@
 //! errors in a request, [`types`] infers the types of inputs and columns, [`queries`] prepares a query, `header` describes
 //! its result, [`records`] encodes pulled maps, `warnings` reports likely mistakes, and
 //! [`Statement`] and [`change`] do all of that for a subscription.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod changes;
 mod header;

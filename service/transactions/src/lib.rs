@@ -8,6 +8,8 @@
 //! [`stream`] is the protocol of a stream of transactions, over either writer, and [`serializable`] that of transactions
 //! with reads. `fence` makes the rejection of a resent transaction final, and `warnings` finds likely mistakes.
 //! `lookahead` fetches the segments of queued requests while the first one waits.
+//!
+//! This crate is internal to Annals: its items can change in any release.
 
 mod author;
 pub mod catalog;

@@ -4,14 +4,7 @@
 //! Both receive the same key-value pairs from the same loops over gRPC with mutual TLS, and sync them to the same disk
 //! on a majority before responding. Runs alternate, so both are measured under the same conditions.
 
-mod balancing;
 mod etcd;
-mod failover;
-mod fill;
-mod idle;
-mod indexing;
-mod load;
-mod rolling;
 
 use std::path::Path;
 
@@ -93,34 +86,6 @@ pub fn group(report: &mut Report, etcd: Option<&Path>) -> Result<()> {
         }
         Ok(())
     })
-}
-
-/// What an operator waits for: another leader, ten thousand databases, an index, peer servers behind a balancer, a new
-/// member, a rolling restart, which is an upgrade from the program `before`. `--only` takes these words.
-pub fn operation(report: &mut Report, datoms: u64, before: Option<&Path>) -> Result<()> {
-    if report.wants("failover") {
-        on_a_group(async |node, client| failover::failover(report, node, client).await)?;
-    }
-    if report.wants("idle") {
-        on_a_group(async |node, client| idle::idle(report, node, client).await)?;
-    }
-    if report.wants("indexing") {
-        on_a_group(async |_, client| indexing::indexing(report, client).await)?;
-    }
-    if report.wants("balancing") {
-        for way in balancing::WAYS {
-            Node::start(&["--nodes", "3", "--peers", "4"])?
-                .measure(async |node, client| balancing::balancing(report, node, client, way).await)?;
-        }
-    }
-    if report.wants("rolling") {
-        let node = Node::start_with(before, &["--nodes", "3", "--peers", "2"])?;
-        node.measure(async |node, client| rolling::rolling(report, node, client).await)?;
-    }
-    if report.wants("filling") {
-        on_a_group(async |node, client| fill::fill(report, node, client, datoms).await)?;
-    }
-    Ok(())
 }
 
 fn on_a_group(measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {

@@ -5,23 +5,18 @@
 
 #![allow(clippy::print_stdout)]
 
-mod bursts;
 mod calls;
 mod cases;
-mod connections;
-mod credentials;
 mod data;
 mod generate;
 mod group;
 mod http;
-mod import_memory;
 mod issuer;
 mod live;
 mod measure;
 mod node;
 mod opponents;
 mod orders;
-mod overload;
 mod places;
 mod point_queries;
 mod postgres;
@@ -32,12 +27,9 @@ mod random;
 mod report;
 mod serializable;
 mod standalone;
-mod storage;
 mod store;
 mod stored;
 mod suites;
-mod tenants;
-mod wire;
 mod workload;
 
 use std::path::{Path, PathBuf};
@@ -93,14 +85,6 @@ enum Command {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// Measure the peak memory of three transactors and a peer server during an import
-    ImportMemory(import_memory::Arguments),
-    /// Run the empty gRPC server that the wire suite uses as a lower bound
-    #[command(hide = true)]
-    Floor {
-        /// Certificate directory
-        pki: PathBuf,
-    },
 }
 
 #[derive(Args)]
@@ -117,12 +101,11 @@ struct Run {
     /// Warm-up time per query, in milliseconds
     #[arg(long, value_name = "MS", default_value = "500")]
     warm_up: u64,
-    /// Maximum database size of the application, analytics, bursts, growth and operation suites, in datoms;
+    /// Maximum database size of the application and analytics suites, in datoms;
     /// 10,000,000 takes about 4 GiB. For the history suite, the number of versions
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
-    /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade, and is the baseline
-    /// for tracing in the overload suite, and for the part `unsubscribed` of the live suite
+    /// An older `annals` binary, as the baseline for the part `unsubscribed` of the live suite
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
     /// Also run the queries with these storage layouts; comma-separated
@@ -149,8 +132,6 @@ struct Run {
     workload: workload::Options,
     #[command(flatten)]
     live: live::Options,
-    #[command(flatten)]
-    tenants: tenants::Options,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -167,41 +148,20 @@ enum Suite {
     Application,
     /// analytical queries over orders, at the size given by --largest
     Analytics,
-    /// 2,000 point reads, a tree pull, and as-of queries
-    Reads,
     /// reads without a policy and with row-level policies, compared with PostgreSQL's row-level security
     Policies,
     /// audit questions about old databases, compared with PostgreSQL's tables of versions
     History,
     /// transactions in memory
     Writes,
-    /// one small transaction of each kind as the database grows
-    Growth,
-    /// size on disk, time to the first result, and copy time
-    Storage,
     /// durable commits to a directory, compared with SQLite and Datalevin, and the memory of a thin client
     Standalone,
-    /// one durable node, over gRPC and TLS
-    Wire,
-    /// the latency of point reads during and after a bulk load and a burst of updates
-    Bursts,
-    /// memory and latency of a peer server with 10,000 idle connections, and with 200 stalled readers
-    Connections,
-    /// a peer server under runaway queries and ten times its sustainable load, and the cost of tracing
-    Overload,
-    /// the latency of a point query with a certificate, an access key and a JWT
-    Credentials,
     /// point queries and a million rows as JSON and in Datomic's protocol, compared with gRPC
     Http,
     /// the latency, throughput and memory of live queries, compared with Zero
     Live,
     /// replicated writes to three transactors, compared with three etcd members
     Group,
-    /// failover time, catch-up time of a new member, and the cost of 10,000 databases
-    Operation,
-    /// 10,000 active databases, compared with PostgreSQL schemas; --only selects among cpu, backup, neighbours,
-    /// failover, writes and soak
-    Tenants,
     /// transactions that read and then write, compared with PostgreSQL's SERIALIZABLE
     Serializable,
 }
@@ -222,8 +182,6 @@ fn main() -> Result<()> {
             print!("{}", report::comparison(&report::read(&texts.concat())?));
             Ok(())
         }
-        Some(Command::ImportMemory(arguments)) => import_memory::run(&arguments),
-        Some(Command::Floor { pki }) => wire::floor::serve(&pki),
     }
 }
 
@@ -234,10 +192,7 @@ fn run(run: &Run) -> Result<()> {
     let work = run.work.clone().map_or_else(opponents::default_work_dir, Ok)?;
     // These suites start their own baseline.
     let needs_install = run.opponents
-        && !run
-            .suites
-            .iter()
-            .all(|suite| matches!(suite, Suite::Tenants | Suite::Serializable | Suite::History));
+        && !run.suites.iter().all(|suite| matches!(suite, Suite::Serializable | Suite::History));
     let opponents = needs_install.then(|| install_opponents(run, &mut report, &work, timing)).transpose()?;
     let systems = opponents.as_ref().map(Opponents::systems).unwrap_or_default();
     let setup = Setup { options: &run.workload, timing, datoms: run.largest, work: &work, systems };
@@ -250,26 +205,16 @@ fn run(run: &Run) -> Result<()> {
             Suite::Mbrainz => suites::mbrainz(&mut report, timing, &run.also)?,
             Suite::Application => suites::application(&mut report, &setup)?,
             Suite::Analytics => suites::analytics(&mut report, &setup, &run.also)?,
-            Suite::Reads => suites::reads(&mut report, timing, &run.also)?,
             Suite::Policies => suites::policies(&mut report, timing, &run.also)?,
             Suite::History => suites::history(&mut report, &setup, run.opponents)?,
             Suite::Writes => suites::writes(&mut report)?,
-            Suite::Growth => suites::growth(&mut report, run.largest)?,
-            Suite::Storage => storage::storage(&mut report)?,
             Suite::Standalone => standalone::standalone(&mut report, &work)?,
-            Suite::Wire => wire::wire(&mut report)?,
-            Suite::Bursts => bursts::bursts(&mut report, run.largest)?,
-            Suite::Connections => connections::connections(&mut report)?,
-            Suite::Overload => overload::overload(&mut report, run.before.as_deref())?,
-            Suite::Credentials => credentials::credentials(&mut report)?,
             Suite::Http => http::http(&mut report)?,
             Suite::Live => live::live(&mut report, &run.live, opponents.as_ref(), run.before.as_deref())?,
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
-            Suite::Operation => group::operation(&mut report, run.largest, run.before.as_deref())?,
             Suite::Serializable => serializable::serializable(&mut report, run.opponents)?,
-            Suite::Tenants => tenants::tenants(&mut report, &run.tenants, &run.live, run.opponents)?,
         }
         if let Some(opponents) = &opponents {
             let name = suite.to_possible_value().map(|value| value.get_name().to_string());

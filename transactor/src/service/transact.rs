@@ -129,7 +129,6 @@ impl<E: Engine> TransactService for Service<E> {
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
         let origin = Origin::of(&request)?;
-        let request = settled(request, |call| &mut call.answer_bytes);
         let call = timed(request, |call| &mut call.timeout_ms);
         let caller = origin.caller.sender_of(&call).map_err(|error| to_status(&error))?;
         let answer = decide(&self.group, &caller, origin.may_forward, &call).await;

@@ -89,14 +89,11 @@ pub struct VerifyArguments {
     #[arg(value_name = "LOCATION")]
     pub location: String,
     /// Replace missing or corrupt files with copies from the cluster
-    #[arg(long, alias = "mend")]
+    #[arg(long)]
     pub repair: bool,
     /// Repair from this other backup instead of the cluster
     #[arg(long, value_name = "LOCATION", requires = "repair")]
     pub from: Option<String>,
-    /// Accepted for compatibility: every byte is always read
-    #[arg(long, hide = true)]
-    pub read_all: bool,
 }
 
 #[derive(Args)]

@@ -326,31 +326,12 @@ impl<'a> Sender<'a> {
         self.file.effects[replaced.unwrap_or(at)]
     }
 
-    /// The report of `work`, whose id is in use, if an earlier release committed it with its own reading of the cells.
-    async fn committed_formerly(&self, work: &Work) -> Result<Option<Report>, Error> {
-        let (id, text) = self.transaction(work);
-        let former = match work {
-            _ if self.file.source.format != Format::Csv => return Ok(None),
-            Work::Whole(batch) => text_of(batch.lines.iter().map(|line| as_formerly_read(&line.text))),
-            Work::Split(_) => return Ok(None),
-            Work::Line(batch, place) => format!("[{}]", as_formerly_read(&batch.lines[*place].text)),
-        };
-        if former == text {
-            return Ok(None);
-        }
-        match self.client.transact_as(self.database, &former, id, TIMEOUT).await {
-            Err(error) if error.code() == Code::TransactionIdReused => Ok(None),
-            replayed => replayed.map(Some),
-        }
-    }
-
     /// Requeues a rejected batch line by line, followed by everything that was sent after it.
     async fn rejected_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
         let is_known = is_committed_otherwise(&error);
-        let former = if is_known { self.committed_formerly(&work).await? } else { None };
-        let is_skipped = is_known && former.is_none() && self.is_committed_with_lost_ids(&work).await?;
+        let is_skipped = is_known && self.is_committed_with_lost_ids(&work).await?;
         let continues = match &work {
-            _ if former.is_some() || is_skipped => true,
+            _ if is_skipped => true,
             // An earlier run sent it line by line.
             Work::Whole(_) => is_known || is_about_the_data(&error),
             Work::Split(_) => false,
@@ -364,10 +345,6 @@ impl<'a> Sender<'a> {
             debug_assert!(matches!(outcome, Outcome::NotApplied), "nothing behind a refusal is applied");
         }
         self.sent.drain(..).rev().for_each(|behind| self.todo.push_front(behind));
-        if let Some(report) = former {
-            self.committed_now(&work, report);
-            return Ok(());
-        }
         if is_skipped {
             self.skip_committed(&work);
             return Ok(());
@@ -433,23 +410,6 @@ fn text_of(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
     }
     text.push(']');
     text
-}
-
-/// The entity map of a row as earlier releases sent it. They trimmed every cell, and removed what looked like a guard.
-fn as_formerly_read(line: &str) -> String {
-    let Ok(Edn { node: Node::Map(mut entries), .. }) = read_one(line) else { return line.to_owned() };
-    for (_, value) in &mut entries {
-        let cells = match &mut value.node {
-            Node::List(items) => &mut items[..],
-            _ => std::slice::from_mut(value),
-        };
-        for value in cells {
-            if let Some(text) = value.as_str() {
-                *value = Edn::string(cell::read(text.trim()));
-            }
-        }
-    }
-    Edn::map(entries).to_string()
 }
 
 /// Adjusts the span to the text in the file, or removes it if a different text was sent.

@@ -119,7 +119,9 @@ fn a_pull_takes_a_round_trip_for_each_depth() {
     depot.check("under a policy", (8, 400), |db| pull(&under_policy(db), "[*]", 100));
     for names in [vec![], vec![Keyword::new("p/a"), Keyword::new("p/_label")]] {
         let identifiers = read_all(&keys(20, "[:p/code %]")).unwrap();
-        depot.check("entities", (3, 42), |db| Edn::vector(entities(db, &identifiers, &names).unwrap()));
+        depot.check("entities", (3, 42), |db| {
+            Edn::vector(entities(db, &identifiers, &names, &false.into()).unwrap())
+        });
     }
     let request = read_one("{:index :avet :selector [:p/code :p/c] :start [:p/b 100] :limit 20}").unwrap();
     depot.check("index-pull", (3, 20), |db| Edn::vector(index_pull(db, &request).unwrap()));

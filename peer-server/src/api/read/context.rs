@@ -39,12 +39,6 @@ pub(super) trait Resumable: Message + Clone {
         hash(&[Self::KIND.as_bytes(), &plain.encode_to_vec()])
     }
 
-    /// Whether a token belongs to this request. Earlier versions hashed absent and empty views differently.
-    fn has(&self, token: &Token, identity: u64) -> bool {
-        token.request == identity
-            || token.request == hash(&[Self::KIND.as_bytes(), &self.plain().encode_to_vec()])
-    }
-
     fn plain(&self) -> Self {
         self.with(Some(v1::StreamOptions {
             timeout_ms: 0,
@@ -106,7 +100,7 @@ impl<'a> ReadContext<'a> {
             bytes => seal.open(bytes, clock()).map(|(token, terms)| (Some(token), terms))?,
         };
         let version = ResultVersion::new(identity, token.as_ref().map(|token| token.request));
-        if !version.resumes_versioned() && token.as_ref().is_some_and(|token| !request.has(token, identity)) {
+        if !version.resumes_versioned() && token.as_ref().is_some_and(|token| token.request != identity) {
             return Err(Error::new(Code::CursorMismatch, "the resume token belongs to a different request")
                 .hint("send the token with the original request, or send this request without a token"));
         }

@@ -5,8 +5,23 @@
 pub(crate) mod allocator;
 mod held;
 mod messages;
+#[cfg(feature = "allocator")]
 pub(crate) mod purging;
 mod requests;
+
+/// The program has its own allocator, which this crate cannot tune.
+#[cfg(not(feature = "allocator"))]
+pub(crate) mod purging {
+    pub(super) fn purge_single_pages() {}
+
+    pub(super) fn collect(_: bool) {}
+
+    /// Does nothing.
+    pub fn purge_immediately(_: u64) {}
+
+    /// Does nothing.
+    pub fn release_thread_pages() {}
+}
 
 use std::fs;
 use std::sync::atomic::AtomicU64;
@@ -42,6 +57,7 @@ pub fn limit() -> u64 {
 /// report them.
 #[must_use]
 pub fn resident() -> u64 {
+    #[cfg(feature = "allocator")]
     if cfg!(target_os = "macos") {
         return resident_by_allocator();
     }
@@ -52,6 +68,7 @@ pub fn resident() -> u64 {
 }
 
 /// On macOS, mimalloc reports the resident size of the task.
+#[cfg(feature = "allocator")]
 #[allow(unsafe_code)]
 fn resident_by_allocator() -> u64 {
     let (mut bytes, none) = (0, std::ptr::null_mut());

@@ -4,7 +4,6 @@ use std::panic::AssertUnwindSafe;
 
 use annals_edn::{Code, Error};
 use annals_wire::error::encode_status;
-use annals_wire::sizes::taken;
 use annals_wire::v1::numbered_outcome::Outcome;
 use annals_wire::{Message, to_status, v1};
 use futures_util::future::BoxFuture;
@@ -35,11 +34,10 @@ pub fn outcomes<F>(
 where
     F: Future<Output = Answer> + Send + 'static,
 {
-    let (answer_bytes, shared) = (taken(&request), SharedCall::many(&request));
+    let shared = SharedCall::many(&request);
     let requests = BufferedRequests::open(request.into_inner(), backlog);
     let call = Call {
         requests,
-        answer_bytes,
         shared,
         draining,
         transact,
@@ -57,8 +55,6 @@ where
 
 struct Call<T> {
     requests: BufferedRequests<v1::TransactManyRequest>,
-    /// The maximum response size for transactions that do not specify one.
-    answer_bytes: u32,
     shared: SharedCall,
     draining: CancellationToken,
     transact: T,
@@ -117,9 +113,6 @@ where
     fn begin(&mut self, message: v1::TransactManyRequest) {
         for v1::NumberedTransaction { number, request, traceparent } in message.transactions {
             let mut request = request.unwrap_or_default();
-            if request.answer_bytes == 0 {
-                request.answer_bytes = self.answer_bytes;
-            }
             request.answer_bytes = request.answer_bytes.min(ANSWER_BYTES as u32);
             let span = self.shared.begin(&traceparent);
             let context = span.context().clone();

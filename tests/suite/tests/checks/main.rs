@@ -4,5 +4,6 @@ mod configuration;
 mod conformance;
 mod docs;
 mod fuzz;
+mod programs;
 mod relevance;
 mod tidy;

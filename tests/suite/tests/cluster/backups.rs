@@ -81,7 +81,7 @@ async fn what_a_backup_has_lost_is_named_and_mended() {
         }
         let hash = segment.file_name().expect("a file").to_string_lossy().into_owned();
         folder.fails(&["verify", &name], &hash);
-        folder.ok(&["verify", &name, "--mend"]);
+        folder.ok(&["verify", &name, "--repair"]);
         assert!(std::fs::read(segment).expect("it is back") == whole);
     }
 }
@@ -150,10 +150,10 @@ async fn a_new_datom_costs_a_copy_one_small_file_and_an_excision_a_root() {
 
     bytes[40] ^= 1;
     std::fs::write(piece, bytes).expect("it is ours");
-    for command in [&["verify", place, "--read-all"][..], &["restore", place, DATABASE, "--as", "part"]] {
+    for command in [&["verify", place][..], &["restore", place, DATABASE, "--as", "part"]] {
         folder.fails(command, "/2-2 is corrupt");
     }
-    folder.ok(&["verify", place, "--mend"]);
+    folder.ok(&["verify", place, "--repair"]);
 
     write("[{:item/n 2}]").await;
     let e = folder.ok(&["query", DATABASE, "[:find ?e . :where [?e :item/n 2]]", "--format", "edn"]);

@@ -41,7 +41,6 @@ pub fn release_thread_pages() {
 /// Releases this thread's free pages. With `force`, all free pages return to the kernel without the usual delay.
 #[allow(unsafe_code)]
 pub(super) fn collect(force: bool) {
-    #[cfg(feature = "allocator")]
     super::allocator::clear_cache();
     // SAFETY: the function takes no pointers and can be called from any thread at any time.
     unsafe { libmimalloc_sys::mi_collect(force) }
