@@ -67,9 +67,7 @@ impl Registration {
 mod tests {
     use std::time::Duration;
 
-    use annals_db::{
-        Context, Db, Incarnation, Index, Keyword, Limits, Lineage, NoFunctions, Options, transact,
-    };
+    use annals_db::{Context, Db, Incarnation, Index, Keyword, Limits, Lineage, Options, transact};
 
     use super::*;
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use annals_db::{Actor, Context, Datom, Db, EntityId, Limits, Partition, TxBody, Value, transact_as};
+use annals_db::{Actor, Context, Datom, Db, EntityId, Limits, Partition, TxBody, Value, transact};
 use annals_edn::{Code, Edn, Error};
 use annals_query::Datalog;
 use annals_wire::db::tx_data;
@@ -79,8 +79,8 @@ impl Predictor {
     /// Evaluates `forms` on `db`, without provisional ids.
     pub(crate) fn transact(&self, db: &Db, forms: &Edn, now: i64) -> Result<Arc<TxBody>> {
         let (limits, functions) = (Limits::default(), &self.functions);
-        let context = Context { now, limits, functions, ..Context::default() };
-        transact_as(db, forms, &context, &self.actor, None)
+        let context = Context { now, limits, functions, actor: Some(&self.actor), ..Context::default() };
+        transact(db, forms, &context)
     }
 
     /// Replaces the provisional ids in `forms` by what a queue entry can keep.

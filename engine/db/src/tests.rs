@@ -5,8 +5,7 @@ use annals_edn::read_one;
 use crate::build::SegmentSink;
 use crate::segment::{Hash, MemoryPort};
 use crate::{
-    AttrId, Batch, Columns, Context, Datom, Db, EntityId, Keyword, Limits, NoFunctions, Range, Result, Scan,
-    T, transact,
+    AttrId, Batch, Columns, Context, Datom, Db, EntityId, Keyword, Range, Result, Scan, T, transact,
 };
 
 /// Writes the segments of an index job to a port, and counts them.

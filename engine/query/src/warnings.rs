@@ -13,7 +13,7 @@ mod spelling;
 use std::sync::Arc;
 
 use annals_db::{Attribute, Db};
-use annals_edn::{Edn, Error, Node, Span};
+use annals_edn::{Error, Span};
 use annals_edn::{WARNING, WarningCode};
 
 use self::comparisons::InputTest;

@@ -25,7 +25,6 @@ use crate::damage::is_damage;
 use crate::fill::{Filling, fill};
 use crate::inventory;
 use crate::location::{Address, Location};
-use crate::location::{directory, url_of};
 use crate::remote_segments::{Name, RemoteSegments};
 use crate::sink::Sink;
 use crate::standalone::{self, Standalone};

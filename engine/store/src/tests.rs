@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use annals_db::build::build;
 use annals_db::segment::{Build, Hash};
 use annals_db::{
-    Batch, Columns, Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, Range, T, Value,
-    ValueType, transact,
+    Batch, Columns, Context, Db, Incarnation, Lineage, Options, Range, T, Value, ValueType, transact,
 };
 use annals_edn::{Code, Symbol, read_one};
 

@@ -21,7 +21,7 @@ pub(crate) mod transactions;
 
 pub use backoff::Backoff;
 pub use bearer::Bearer;
-pub use connections::{Connections, StreamSlot};
+pub use connections::Connections;
 pub use pipe::Pipe;
 pub use server_call::{ServerCall, is_same_server};
 pub use transactions::Transactions;

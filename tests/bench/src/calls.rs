@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, Read};
-use anyhow::{Result, ensure};
+use annals_client::Client;
+use anyhow::Result;
 use tokio::task::JoinSet;
 
 /// The database of the measurements.
@@ -37,13 +37,6 @@ pub async fn load(client: &Client, count: usize, form: impl Fn(usize) -> String)
         let forms: String = (from..count.min(from + BATCH)).map(&form).collect();
         client.transact(DATABASE, &format!("[{forms}]")).await?;
     }
-    Ok(())
-}
-
-/// Runs [`POINT`] through the client library, and reads its only row.
-pub async fn point_query(client: &Client, key: usize) -> Result<()> {
-    let mut rows = client.query(DATABASE, POINT, &[key.to_string()], &Read::default()).await?;
-    ensure!(rows.next().await?.is_some() && rows.next().await?.is_none(), "not one row for item {key}");
     Ok(())
 }
 

@@ -1,42 +1,23 @@
-//! `annals dev` as a child process with its own data directory, and the transactors that it starts.
+//! `annals dev` as a child process with its own data directory.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdin, Command, Stdio};
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use annals_client::{Client, Profile};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process, Signal, is_running, signal};
+use crate::process::Process;
 
 /// Lines of the node's log that an error shows.
 const LAST_WORDS: usize = 20;
-/// The interval between two checks whether a server has exited.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// A running node; killed and wiped when dropped.
 pub struct Node {
     annals: PathBuf,
     _dev: Process,
-    /// The inputs of the servers that were restarted. Each stops when its input closes.
-    inputs: Mutex<Vec<ChildStdin>>,
     folder: TempDir,
-}
-
-/// A transactor of a group, or a peer server.
-#[derive(Clone)]
-pub struct Server {
-    /// the command that runs it
-    role: &'static str,
-    /// its name in the data directory
-    pub name: String,
-    /// its process id
-    pub process: u32,
-    /// whether it is the writer
-    pub leads: bool,
 }
 
 impl Node {
@@ -45,7 +26,7 @@ impl Node {
         Node::start_with(None, options)
     }
 
-    /// The same by another version of the program. Servers that are started again are of this one.
+    /// The same by another version of the program.
     pub fn start_with(program: Option<&Path>, options: &[&str]) -> Result<Node> {
         let annals = annals()?;
         let program = program.unwrap_or(&annals);
@@ -65,7 +46,7 @@ impl Node {
             )
         };
         let _dev = Process::spawn(&mut dev).and_then(Process::ready).with_context(failed)?;
-        Ok(Node { annals, _dev, inputs: Mutex::default(), folder })
+        Ok(Node { annals, _dev, folder })
     }
 
     /// A client of it.
@@ -103,87 +84,9 @@ impl Node {
         Ok(String::from_utf8(ran.stdout)?)
     }
 
-    /// Imports by the command line; how many datoms that made.
-    pub fn import(&self, database: &str, files: &[PathBuf]) -> Result<f64> {
-        let summary = self.annals(&["import", database], files)?;
-        let words: Vec<&str> = summary.split_whitespace().collect();
-        let at =
-            words.iter().position(|word| word.starts_with("datoms")).context("the summary counts datoms")?;
-        words[at - 1].parse().with_context(|| format!("no number of datoms in: {summary}"))
-    }
-
-    /// The transactors of its group.
-    pub async fn transactors(&self, client: &Client) -> Result<Vec<Server>> {
-        let status = client.status().await?;
-        let leader = status.leader_id.to_string();
-        let members = status.members.into_iter().map(|member| Server {
-            role: "transactor",
-            name: format!("node-{}", member.id),
-            process: member.pid,
-            leads: member.id == leader,
-        });
-        Ok(members.collect())
-    }
-
-    /// Its peer servers, by name.
-    pub async fn peers(&self, client: &Client) -> Result<Vec<Server>> {
-        let mut peers = client.status().await?.peers;
-        peers.sort_by(|x, y| x.id.cmp(&y.id));
-        Ok(peers
-            .into_iter()
-            .map(|peer| Server { role: "peer-server", name: peer.id, process: peer.pid, leads: false })
-            .collect())
-    }
-
-    /// The ids of all processes of its group.
-    pub async fn processes(&self, client: &Client) -> Result<Vec<u32>> {
-        let status = client.status().await?;
-        Ok(status.members.iter().chain(&status.peers).map(|process| process.pid).collect())
-    }
-
-    /// Sends a signal to a server and waits until its process is gone.
-    pub async fn end(&self, server: &Server, how: Signal) -> Result<()> {
-        signal(how, server.process);
-        let deadline = Instant::now() + PATIENCE;
-        while is_running(server.process) {
-            ensure!(Instant::now() < deadline, "{} does not end", server.name);
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
-
-    /// Starts a server that has ended, and waits until it is ready.
-    pub async fn run(&self, server: &Server) -> Result<()> {
-        self.run_with(server, &[]).await.map(drop)
-    }
-
-    /// The same with `settings` as for `annals dev --set`. Returns the process id.
-    pub async fn run_with(&self, server: &Server, settings: &[String]) -> Result<u32> {
-        let log = File::options().append(true).open(self.log())?;
-        let mut command = Command::new(&self.annals);
-        command
-            .args([server.role, "--stop-with-input", "--config"])
-            .arg(self.data_of(server).with_extension("toml"));
-        for setting in settings {
-            match setting.split_once('.') {
-                Some((role, setting)) if role == server.role => command.args(["--set", setting]),
-                Some(("transactor" | "peer-server", _)) => continue,
-                _ => command.args(["--set", setting]),
-            };
-        }
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
-        self.inputs.lock().expect("no holder panics").extend(child.stdin.take());
-        let process = tokio::task::spawn_blocking(|| Process::of(child).ready()).await?;
-        let process = process.with_context(|| format!("{} did not start", server.name))?;
-        let pid = process.pid();
-        // Without a wait, it would remain a zombie after its exit.
-        std::thread::spawn(|| process.wait());
-        Ok(pid)
-    }
-
-    /// The data directory of a transactor.
-    pub fn data_of(&self, server: &Server) -> PathBuf {
-        self.folder.path().join("data").join(&server.name)
+    /// The process id of a peer server.
+    pub async fn peer_pid(&self, client: &Client) -> Result<u32> {
+        Ok(client.status().await?.peers.first().context("there is no peer server")?.pid)
     }
 
     /// The last lines that the node wrote.

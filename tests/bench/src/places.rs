@@ -126,12 +126,6 @@ impl Places {
         &self.warm
     }
 
-    /// The same places as of `t`.
-    pub fn as_of(&self, t: T) -> Places {
-        let warm = self.warm.iter().map(|(suffix, db)| (*suffix, db.as_of(t))).collect();
-        Places { warm, cold: None, grounds: Vec::new() }
-    }
-
     fn hold(&mut self, suffix: &'static str, (ground, db): (Ground, Db)) -> Result<()> {
         // Every leaf is decoded once beforehand.
         for index in Index::ALL {

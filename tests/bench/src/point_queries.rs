@@ -76,7 +76,7 @@ impl Target {
             links.map(|(from, to)| format!("[:db/add [:item/key {from}] :item/link [:item/key {to}]]"));
         client.transact(DATABASE, &format!("[{}]", links.collect::<String>())).await?;
         client.checkpoint(DATABASE, Duration::from_secs(60)).await?;
-        let pid = node.peers(&client).await?.first().context("there is no peer server")?.process;
+        let pid = node.peer_pid(&client).await?;
         Ok(Target { node, pid })
     }
 

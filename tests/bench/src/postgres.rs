@@ -26,12 +26,6 @@ impl Postgres {
         Ok(postgres)
     }
 
-    /// The id of the server's main process.
-    pub fn pid(&self) -> Result<u32> {
-        let file = std::fs::read_to_string(self.scratch.path().join("data/postmaster.pid"))?;
-        Ok(file.lines().next().unwrap_or_default().parse()?)
-    }
-
     /// Runs `statements`, and returns their rows.
     pub fn sql(&self, role: &str, statements: &str) -> Result<String> {
         output(self.client("psql", role).args(["-X", "-A", "-t", "-q", "-c", statements]))

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, TxBody, transact};
+use annals_db::{Context, Db, Incarnation, Limits, Options, TxBody, transact};
 use annals_edn::{Edn, Forms, read_one};
 use anyhow::Result;
 

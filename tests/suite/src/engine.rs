@@ -13,7 +13,7 @@ use annals_db::identify::entid;
 use annals_db::schema::TupleKind;
 use annals_db::segment::{Base, Build, Hash, MemoryPort};
 use annals_db::{
-    Actor, Cardinality, Context, Db, EntityId, Incarnation, Limits, Lineage, Options, T, TxBody, ValueType,
+    Actor, Cardinality, Context, Db, EntityId, Incarnation, Lineage, Options, T, TxBody, ValueType,
 };
 use annals_edn::{Dialect, Edn, Error, Keyword};
 
@@ -308,9 +308,10 @@ impl Database for EngineDatabase {
     fn entity(&self, source: &Source, entity: &Edn, keys: &[Edn]) -> Result<Edn, Error> {
         let keys: Vec<Keyword> = keys.iter().filter_map(Edn::as_keyword).cloned().collect();
         let found = annals_query::entities(
-            &self.source(source, &false.into())?,
+            &self.source(source)?,
             std::slice::from_ref(entity),
             &keys,
+            &false.into(),
         )?;
         Ok(found.into_iter().next().unwrap_or(Edn::nil()))
     }

@@ -1,7 +1,6 @@
 //! Runs a transactor as a process, from its configuration to its shutdown.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 

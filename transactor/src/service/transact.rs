@@ -8,7 +8,7 @@ use annals_transport::context::note_t;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{Backlog, Caller, timed};
 use annals_wire::db::incarnation_to_wire;
-use annals_wire::sizes::{fitted, limit, settled};
+use annals_wire::sizes::{fitted, limit};
 use annals_wire::unless_final;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::TransactService;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use annals_client::Code;
 use annals_db::build::build;
 use annals_db::segment::{Build, Hash};
-use annals_db::{Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, T, transact};
+use annals_db::{Context, Db, Incarnation, Limits, Lineage, Options, T, transact};
 use annals_store::standalone::{Config, Standalone};
 use annals_store::{Location, RemoteSegments, Store};
 

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use annals_client::stream::MAX_IN_FLIGHT;
 use annals_client::{Client, Edn, Kind, Outcome, Read, Report, StreamOptions, TransactStream, TxId};
-use annals_edn::{Code, Error, Node, Span, read_one};
+use annals_edn::{Code, Error, Node, Span};
+use annals_files::Format;
 use annals_files::plan::LINK_HINT;
-use annals_files::{Format, cell};
 use indicatif::ProgressBar;
 
 use super::earlier::line_attempt_id;
@@ -493,13 +493,6 @@ fn is_plain(value: &Edn) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_row_can_be_repeated_as_earlier_releases_read_it() {
-        let row = r#"{:a/n 1.5 :a/text " a " :a/quote "\"@ann\"" :a/song "\"Heroes\"" :a/tags ("b " "c")}"#;
-        let former = r#"{:a/n 1.5 :a/text "a" :a/quote "@ann" :a/song "\"Heroes\"" :a/tags ("b" "c")}"#;
-        assert_eq!(as_formerly_read(row), former);
-    }
 
     #[test]
     fn who_writes_json_is_told_nothing_of_tempids() {

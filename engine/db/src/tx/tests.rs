@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Node, read_one};
 
-use super::{Context, Limits, NoFunctions, transact};
+use super::{Context, Limits, transact};
 use crate::database::{Db, Incarnation, Options};
 use crate::datoms::datom::Datom;
 use crate::datoms::form::form;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_db::segment::MemoryPort;
-use annals_db::{Context, Db, Incarnation, Limits, Options, transact};
+use annals_db::{Context, Db, Incarnation, Options, transact};
 use annals_edn::{Error, read_one};
 use annals_query::Datalog;
 

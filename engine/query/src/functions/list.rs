@@ -62,7 +62,7 @@ fn parse_signatures(cell: &str) -> (&str, Arity) {
 mod tests {
     use std::fmt::Debug;
 
-    use annals_db::{Actor, Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
+    use annals_db::{Actor, Context, Db, Incarnation, Options, transact};
     use annals_edn::{Edn, Error, Symbol, read_all, read_one};
 
     use super::{Row, code_spans, parse_rows, parse_signatures, read_page};

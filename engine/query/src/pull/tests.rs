@@ -1,6 +1,6 @@
 //! Pull tests on a small database with a reference cycle, components, and more values than the limit.
 
-use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
+use annals_db::{Context, Db, Incarnation, Options, transact};
 use annals_edn::{Code, Edn, read_one};
 
 use super::{index_pull, pull, pull_many};

@@ -63,6 +63,25 @@ impl<'a> Joins<'_, 'a> {
         });
     }
 
+    fn name(&self, var: VarId) -> &'a str {
+        self.analyzed.query.name(var).as_str()
+    }
+
+    /// Whether `var` occurs once, and is not named like a blank.
+    fn is_single(&self, var: VarId) -> bool {
+        self.occurrences[var.0 as usize] == 1 && !self.name(var).starts_with("?_")
+    }
+
+    fn single(&self, term: Term) -> Option<VarId> {
+        self.analyzed.variable(term).filter(|var| self.is_single(*var))
+    }
+
+    fn vars(&self, clause: &Clause) -> Vec<VarId> {
+        let mut vars = Vec::new();
+        visit_vars(clause, &mut |var| vars.push(self.analyzed.written(var)));
+        vars
+    }
+
     /// Compares the variables of a conjunction with each other, and with those of the `outer` scopes.
     fn names(&mut self, clauses: &[Clause], outer: &[VarId]) {
         let all: VarSet = outer.iter().copied().chain(clauses.iter().flat_map(|it| self.vars(it))).collect();

@@ -3,8 +3,8 @@
 use std::ops::Bound;
 
 use annals_db::{
-    Actor, AttrId, Batch, Columns, Context, Datom, Db, EntityId, Incarnation, Index, Limits, Options, Range,
-    T, Value, transact,
+    Actor, AttrId, Batch, Columns, Context, Datom, Db, EntityId, Incarnation, Index, Options, Range, T,
+    Value, transact,
 };
 use annals_edn::{Code, Edn, Error, read_all, read_one};
 use annals_query::policy::Policies;

@@ -1,6 +1,6 @@
 //! Policies fail closed: with claims of the wrong type, after renames, and in the recipes of the manual.
 
-use annals_db::{Context, Db, Incarnation, Limits, Options, T};
+use annals_db::{Context, Db, Incarnation, Options, T};
 use annals_edn::{Code, Edn, Error, read_all, read_one};
 use annals_query::Datalog;
 use annals_query::policy::{Policies, Policy};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_db::{Context, Db, Functions, Incarnation, Limits, NoFunctions, Options, transact};
+use annals_db::{Context, Db, Functions, Incarnation, NoFunctions, Options, transact};
 use annals_edn::{Edn, Error, Forms, read_one};
 use annals_query::{Argument, Counters, Datum, Prepared, QueryCtx, QueryLimits, Rows};
 

@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::SystemTime;
 
-use annals_db::Incarnation;
 use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 use annals_db::segment::port::missing;
@@ -160,22 +159,6 @@ impl Files {
             _ if is_corruption(&error) => Err(trouble(&path, &error).with("segment", hash)),
             _ => Err(trouble(&path, &error).with(UNAVAILABLE_SEGMENT, hash)),
         }
-    }
-
-    /// Records a root under its number, durably. The first writer of a number wins.
-    ///
-    /// # Errors
-    /// `STORAGE`, `DISK_FULL`; `DIVERGED` if the number refers to a different root.
-    pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
-        backend::put_roots(self, &[(incarnation, number, *root)])
-    }
-
-    /// The hash of root `number`, if it exists.
-    ///
-    /// # Errors
-    /// `STORAGE`; `DATA_LOSS` if the file does not contain a hash.
-    pub fn root_hash(&self, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
-        backend::root_hash(self, incarnation, number)
     }
 
     /// The size and modification time of a file; `None` if it has been removed.

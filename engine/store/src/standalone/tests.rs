@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use annals_db::build::build;
 use annals_db::segment::Build;
-use annals_db::{Context, Db, Keyword, Limits, Lineage, NoFunctions, Options, T, TxBody, Value};
+use annals_db::{Context, Db, Keyword, Lineage, Options, T, TxBody, Value};
 use annals_edn::{Code, read_one};
 use tempfile::TempDir;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use annals_edn::{Edn, read_one};
+use annals_edn::read_one;
 use annals_peer::query::policy::Policies;
 use annals_peer::query::{Pattern, PreparedCell, Resources};
 use annals_transport::process::memory::limit;

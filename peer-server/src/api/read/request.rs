@@ -4,7 +4,6 @@ mod freshness;
 mod transaction;
 
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 

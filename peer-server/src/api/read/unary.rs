@@ -231,13 +231,8 @@ fn basis(db: &Db) -> (Bytes, u64) {
 }
 
 fn entities(db: &Db, request: &v1::EntityRequest, job: &Job, token: NextToken) -> Result<v1::EntityResponse> {
-    let (identifiers, texts) = cursor::query::entities(
-        db,
-        Texts::default(),
-        &request.entities,
-        &request.entity_refs,
-        &false.into(),
-    )?;
+    let (identifiers, texts) =
+        cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
     let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
     let (mut values, mut bytes) = (Vec::with_capacity(identifiers.len()), 0);
     for one in identifiers.chunks(1).take_while(|_| !job.is_set()) {

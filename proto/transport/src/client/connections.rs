@@ -1,7 +1,7 @@
 //! A cache of channels by endpoint. Each is opened on first use and shared by all calls.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use annals_edn::Error;
@@ -14,13 +14,6 @@ use crate::tls::TlsIdentity;
 
 /// A younger channel is not replaced, so that calls that fail together open one new connection.
 const MIN_AGE: Duration = Duration::from_millis(250);
-/// The maximum number of long streams on one connection. A server allows 128 calls, so the rest is left for short ones.
-const MAX_STREAMS: usize = 96;
-
-/// The room of one stream on a connection. Dropping it releases the room.
-#[derive(Default)]
-pub struct StreamSlot(Option<Arc<Channel>>);
-
 /// Channels by endpoint.
 pub struct Connections {
     identity: TlsIdentity,
@@ -32,8 +25,7 @@ pub struct Connections {
 }
 
 struct Connection {
-    /// The first serves all short calls. Each is shared with the slots of its streams.
-    channels: Vec<Arc<Channel>>,
+    channel: Channel,
     transactions: Transactions,
     created: Instant,
 }
@@ -61,7 +53,7 @@ impl Connections {
     /// # Errors
     /// [`Code::Config`](annals_edn::Code::Config) if the endpoint is invalid.
     pub fn to(&self, endpoint: &str) -> Result<Channel, Error> {
-        self.with_connection(endpoint, |connection| Channel::clone(&connection.channels[0]))
+        self.with_connection(endpoint, |connection| connection.channel.clone())
     }
 
     /// A new channel to each IP address of `endpoint`, for a name that stands for several servers. They are not cached.
@@ -101,8 +93,7 @@ impl Connections {
         }
         let channel = self.connect(endpoint)?;
         let transactions = Transactions::over(channel.clone());
-        let connection =
-            Connection { channels: vec![Arc::new(channel)], transactions, created: Instant::now() };
+        let connection = Connection { channel, transactions, created: Instant::now() };
         Ok(take(open.entry(endpoint.to_owned()).or_insert(connection)))
     }
 

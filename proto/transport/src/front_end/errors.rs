@@ -34,7 +34,7 @@ pub fn status_of(error: &Error) -> StatusCode {
         (Kind::NotFound, _) => StatusCode::NOT_FOUND,
         (Kind::Conflict, _) => StatusCode::CONFLICT,
         (Kind::Busy, _) => StatusCode::TOO_MANY_REQUESTS,
-        (Kind::Fault, _) => StatusCode::internal_SERVER_ERROR,
+        (Kind::Fault, _) => StatusCode::INTERNAL_SERVER_ERROR,
         (Kind::Unsupported, _) => StatusCode::NOT_IMPLEMENTED,
         (Kind::Unavailable, _) => StatusCode::SERVICE_UNAVAILABLE,
         (Kind::Interrupted, _) => StatusCode::GATEWAY_TIMEOUT,

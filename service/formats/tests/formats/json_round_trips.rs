@@ -1,6 +1,6 @@
 //! The JSON writer and the reader agree.
 
-use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
+use annals_db::{Context, Db, Incarnation, Options, transact};
 use annals_edn::{Edn, Node};
 use annals_formats::json::{self, Style};
 use annals_wire::v1;

@@ -6,6 +6,7 @@ use annals_db::SimulatedRemote;
 use annals_db::build::{SegmentSink, build_with_small_leaves};
 use annals_db::segment::{Base, Build, Hash, MemoryPort};
 use annals_db::{Db, Incarnation, Limits, Lineage, Options};
+use annals_query::Datalog;
 use annals_query::policy::Policies;
 use bytes::Bytes;
 

@@ -1,7 +1,6 @@
 //! A catalogue of releases as files of entity maps, in the order of import.
 
-use std::collections::HashSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use annals_edn::{Edn, Forms, Node};
 use anyhow::{Context, Result};
@@ -45,17 +44,7 @@ pub struct Catalogue {
     pub label: Option<String>,
 }
 
-impl Catalogue {
-    /// Writes its files into `folder`; answers with them in the order of an import.
-    pub fn write(&self, folder: &Path) -> Result<Vec<PathBuf>> {
-        let write = |(name, text): &(String, String)| {
-            let path = folder.join(format!("{name}.edn"));
-            std::fs::write(&path, text)?;
-            Ok(path)
-        };
-        self.files.iter().map(write).collect()
-    }
-}
+impl Catalogue {}
 
 /// The catalogue.
 ///
@@ -86,18 +75,6 @@ fn first(files: &[(String, String)], file: &str, attribute: &str) -> Result<Opti
     let (_, text) = files.iter().find(|(name, _)| name == file).context("a file is missing")?;
     let form = Forms::new(text).next().transpose()?.context("a file is empty")?;
     Ok(form.get(attribute).and_then(Edn::as_str).map(str::to_owned))
-}
-
-/// How many values of `attribute` the maps of `text` have; an entity may be told of in several maps.
-///
-/// # Errors
-/// Malformed EDN.
-pub fn distinct(text: &str, attribute: &str) -> Result<usize> {
-    let mut values = HashSet::new();
-    for form in Forms::new(text) {
-        values.extend(form?.get(attribute).map(Edn::to_string));
-    }
-    Ok(values.len())
 }
 
 /// Adds `:db/index true` to the schema's lines, as the other systems are given it.

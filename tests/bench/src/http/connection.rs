@@ -11,8 +11,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::client::WantsClientCert;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -34,14 +34,6 @@ impl HttpConnection {
         let profile = Profile::load(&node.profile())?;
         let endpoint = profile.endpoints.first().context("there is no peer server")?;
         HttpConnection::connect(trusting(&profile)?.with_no_client_auth(), endpoint, version).await
-    }
-
-    /// Connects to the main port of any server, with HTTP/1.1 and the certificate of `profile`.
-    pub async fn with_certificate(profile: &Profile, endpoint: &str) -> Result<HttpConnection> {
-        let chain = CertificateDer::pem_file_iter(&profile.cert)?.collect::<Result<_, _>>()?;
-        let config =
-            trusting(profile)?.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&profile.key)?)?;
-        HttpConnection::connect(config, endpoint, Version::HTTP_11).await
     }
 
     async fn connect(mut config: ClientConfig, endpoint: &str, version: Version) -> Result<HttpConnection> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use annals_db::text::{Language, Search};
-use annals_db::{Context, Db, Incarnation, Keyword, Limits, NoFunctions, Options, transact};
+use annals_db::{Context, Db, Incarnation, Keyword, Options, transact};
 use annals_edn::{Edn, read_one};
 use annals_suite::data::shared;
 use annals_suite::harness::skip_test;

@@ -8,7 +8,7 @@ use crate::build::bulk::{Loader, Scratch};
 use crate::build::contents::Contents;
 use crate::tests::attribute;
 use crate::text::Search;
-use crate::{Context, Limits, NoFunctions, split_mix, transact};
+use crate::{Context, Limits, split_mix, transact};
 
 const ATTRIBUTES: [(&str, &str, &str, &str); 8] = [
     ("key", "long", "one", ":db/unique :db.unique/identity"),

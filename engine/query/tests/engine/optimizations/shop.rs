@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_db::reads::Recorder;
-use annals_db::{Actor, Context, Db, Incarnation, Limits, Options, transact};
+use annals_db::{Actor, Context, Db, Incarnation, Options, transact};
 use annals_edn::{Edn, Forms, read_all, read_one};
 use annals_query::policy::Policies;
 use annals_query::{Argument, Datalog};

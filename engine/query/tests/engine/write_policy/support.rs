@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_db::{Actor, Context, Db, Incarnation, Limits, Options, TxBody};
+use annals_db::{Actor, Context, Db, Incarnation, Options, TxBody};
 use annals_edn::{Edn, Error, read_one};
 use annals_query::Datalog;
 use annals_query::policy::{Policies, Policy};

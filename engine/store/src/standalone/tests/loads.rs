@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use annals_db::Context;
 use annals_db::segment::{Base, Hash};
-use annals_db::{Context, Limits, NoFunctions};
 use annals_db::{Loader, Scratch};
 use annals_edn::{Code, Error, read_one};
 

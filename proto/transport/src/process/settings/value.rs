@@ -7,13 +7,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::IntoIter;
 use std::fmt::{self, Display};
 
-use annals_edn::Error;
 use serde::de::value::StrDeserializer;
-use serde::de::{
-    self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor,
-};
-
-use super::Settings;
+use serde::de::{self, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
 
 /// A value that may contain untyped strings.
 #[derive(Clone, Debug)]

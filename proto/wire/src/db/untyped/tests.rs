@@ -1,6 +1,6 @@
 //! Tests of type resolution. In the cases, `#t "…"` is an untyped string, `#d "…"` a decimal and `#n 1.0` a number.
 
-use annals_db::{Context, Incarnation, Limits, NoFunctions, Options, transact};
+use annals_db::{Context, Incarnation, Options, transact};
 use annals_edn::{Code, read_one};
 
 use super::*;

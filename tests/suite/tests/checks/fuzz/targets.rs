@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, TxBody, transact};
+use annals_db::{Context, Db, Incarnation, Limits, Options, TxBody, transact};
 use annals_edn::reader::Forms;
 use annals_edn::{Error, Kind, read_one};
 use annals_formats::json::{self, Style};

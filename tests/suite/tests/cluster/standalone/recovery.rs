@@ -152,7 +152,7 @@ fn a_log_that_is_out_of_date_is_neither_written_nor_copied_as_complete() {
 
 #[test]
 fn a_commit_after_one_from_the_future_gives_a_warning() {
-    use annals_db::{Context, Limits, NoFunctions};
+    use annals_db::Context;
     use annals_store::standalone::{Config, Standalone};
 
     let home = Home::new();

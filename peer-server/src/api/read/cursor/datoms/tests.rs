@@ -1,7 +1,7 @@
 //! Tests that a read can resume from every mark.
 
 use annals_edn::read_one;
-use annals_peer::db::{Context, Incarnation, Limits, NoFunctions, Options, transact};
+use annals_peer::db::{Context, Incarnation, Options, transact};
 
 use super::super::log::Log;
 use super::*;
