@@ -147,7 +147,7 @@ func asError(err error) (e *Error) {
 
 // requestedDelay returns how long the server wants to be left alone. 0.3.0 also spells the detail with hyphens.
 func (e *Error) requestedDelay() time.Duration {
-	millis, _ := strconv.ParseUint(cmp.Or(e.Details["retry_after_ms"], e.Details["retry-after-ms"]), 10, 32)
+	millis, _ := strconv.ParseUint(e.Details["retry_after_ms"], 10, 32)
 	return time.Duration(millis) * time.Millisecond
 }
 

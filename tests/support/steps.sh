@@ -87,7 +87,7 @@ step_contract() { # lints the .proto files, and checks that they break no progra
         echo "SKIPPED the contract checks: install buf, or Node.js with npm"
         return 0
     fi
-    "$buf" lint proto && "$buf" breaking proto --against tests/compatibility/contract-7/annals.v1.binpb
+    "$buf" lint proto && "$buf" breaking proto --against tests/compatibility/contract-8/annals.v1.binpb
 }
 
 # The long groups.

@@ -169,11 +169,6 @@ pub trait Engine: SegmentStore + 'static {
         false
     }
 
-    /// Reports the cluster version, which decides the formats that may be written.
-    fn set_cluster_version(&self, version: u32) {
-        let _ = version;
-    }
-
     /// Whether building and rebasing are slow enough to need a blocking thread.
     fn blocks(&self) -> bool {
         true

@@ -248,7 +248,6 @@ impl<E: Engine> HealthMonitor<E> {
         others.remove(&self.raft().node_id());
         let responds = |it: &MemberReport| it.health.is_some() && it.requested >= self.checked;
         let responding = Vec::from_iter(reports.iter().filter(|(_, it)| responds(it)).map(|(id, _)| *id));
-        // A member of release 0.1.0 sends no reports, but responds to probes.
         let working = others.iter().filter(|id| board.carries_packets(**id)).count();
         let drops_packets = responding.len() >= others_needed && working < others_needed;
         self.drops_packets = drops_packets.then(|| self.drops_packets.unwrap_or_else(Instant::now));

@@ -40,6 +40,7 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transport::Tasks;
+use annals_wire::error::RETRY_AFTER_MS;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::engine::{Author, Engine, Request};
@@ -197,7 +198,7 @@ impl<E: Engine> Intake<E> {
                 Code::Overloaded,
                 "indexing is behind; new transactions are rejected until it catches up",
             );
-            return Err(error.hint("try again shortly").with("retry-after-ms", 200));
+            return Err(error.hint("try again shortly").with(RETRY_AFTER_MS, 200));
         }
         let Shared { committed, actors, workers, .. } = &*self.shared;
         let slot = committed

@@ -25,10 +25,7 @@ pub use command::{
 pub(crate) use history::History;
 pub use result::{CommandResult, Refusal, SectionResult};
 pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
-pub(crate) use rules::{
-    ID_LEVELS_VERSION, LOAD_VERSION, RECOVERY_VERSION, REFERENCES_VERSION, RESTRICTIONS_VERSION,
-    TENANTS_VERSION, WORD_INDEX_VERSION,
-};
+pub(crate) use rules::{OLDEST_SERVED_VERSION, RECOVERY_VERSION, RESTRICTIONS_VERSION};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 
 /// The position of an entry in the log.

@@ -395,7 +395,6 @@ impl<E: Engine> Replica<E> {
     }
 
     fn set_rules(&self, rules: &Arc<Rules>) {
-        self.engine.set_cluster_version(rules.cluster_version());
         self.committed.set_rules(rules);
     }
 

@@ -163,7 +163,7 @@ pub enum Command {
         /// With --store, keep the segments that were in use this recently; running queries and index jobs may need them
         /// [default: 10m]
         #[cfg(feature = "dev")]
-        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = crate::point::period)]
         retain: Option<Duration>,
         /// With --store, discard the databases whose logs are missing, and delete their segments
         #[cfg(feature = "dev")]

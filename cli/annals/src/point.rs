@@ -22,10 +22,17 @@ pub fn time_point(text: &str) -> Result<TimePoint, String> {
     Ok(TimePoint { point: Some(point) })
 }
 
-/// Reads a duration: `250ms`, `30s`, `2m`.
+/// Reads a length of time: `0s`, `2h 30m`, `90d`, `1y`. Months and years are those that start now, in UTC.
+pub fn period(text: &str) -> Result<Duration, String> {
+    let now = jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC);
+    let span = text.parse::<jiff::Span>();
+    span.and_then(|span| span.to_duration(&now)?.try_into())
+        .map_err(|error| format!("{error}; expected a duration such as 250ms, 30s or 2m"))
+}
+
+/// Reads a timeout or an interval: `250ms`, `30s`, `2m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; expected a duration such as 250ms, 30s or 2m"))?;
+    let duration = period(text)?;
     match duration.as_millis() {
         0 => Err("must be at least 1ms".to_string()),
         ms if ms > u128::from(u32::MAX) => Err("must be less than 49 days".to_string()),
@@ -42,7 +49,7 @@ pub fn expiry(text: &str) -> Result<i64, String> {
         return Ok(0);
     }
     let now = now_ms();
-    let ms = match humantime::parse_duration(text) {
+    let ms = match period(text) {
         Ok(duration) => now.saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)),
         // A number alone would be read as a year.
         Err(_) => annals_edn::instant::parse(text).ok().filter(|_| text.contains('-')).ok_or(

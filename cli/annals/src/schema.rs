@@ -5,14 +5,13 @@
 //! lists what differs. [`steps`] derives the next transaction from that. [`migration`] repeats this until nothing is left, so it needs
 //! no record of its progress. It first does so speculatively, which finds invalid definitions, and [`blockers`] the data
 //! that violates a new constraint, before anything is written; a large file is checked in [`parts`]. [`backfill`] gives existing entities their composites,
-//! [`foreign_keys`] finds the imported keys that disagree with their references, and [`types`] generates code.
+//! and [`types`] generates code.
 
 pub mod backfill;
 pub mod blockers;
 pub mod changes;
 pub mod definition;
 pub mod file;
-pub mod foreign_keys;
 pub mod installed;
 pub mod migration;
 pub mod parts;

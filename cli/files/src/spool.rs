@@ -10,12 +10,13 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::ops::{Deref, Range};
-use std::os::fd::{AsRawFd, IntoRawFd};
+use std::os::fd::IntoRawFd;
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use memmap2::{Mmap, UncheckedAdvice};
 
 /// The most that is held in memory.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -41,7 +42,7 @@ pub struct Content(Place);
 
 enum Place {
     Memory(Vec<u8>),
-    Mapped(Arc<Mapping>),
+    Mapped(Arc<Mmap>),
 }
 
 /// A part of some content that is valid UTF-8.
@@ -49,17 +50,6 @@ pub struct Text {
     content: Content,
     range: Range<usize>,
 }
-
-/// A read-only mapping of a whole file.
-struct Mapping {
-    start: *mut libc::c_void,
-    length: usize,
-}
-
-// SAFETY: the mapping is never written, and belongs to no thread.
-unsafe impl Send for Mapping {}
-// SAFETY: as above.
-unsafe impl Sync for Mapping {}
 
 impl Spool {
     /// Appends bytes.
@@ -87,7 +77,7 @@ impl Spool {
         };
         check_writes(file).map_err(failed)?;
         if !self.has_failed
-            && let Some(mapping) = Mapping::of(file, self.written)
+            && let Some(mapping) = map(file)
         {
             return Ok(Content(Place::Mapped(mapping)));
         }
@@ -152,8 +142,7 @@ impl Deref for Content {
     fn deref(&self) -> &[u8] {
         match &self.0 {
             Place::Memory(bytes) => bytes,
-            // SAFETY: the file has this length and never changes, and the mapping lasts as long as `self`.
-            Place::Mapped(it) => unsafe { std::slice::from_raw_parts(it.start.cast(), it.length) },
+            Place::Mapped(mapping) => mapping,
         }
     }
 }
@@ -196,32 +185,21 @@ impl Deref for Text {
     }
 }
 
-impl Mapping {
-    /// Maps a file that has `length` bytes, and that nothing will write again.
-    fn of(file: &File, length: usize) -> Option<Arc<Mapping>> {
-        let (anywhere, file) = (std::ptr::null_mut(), file.as_raw_fd());
-        // SAFETY: a new mapping at an address of the system's choice affects no existing memory.
-        let start = unsafe { libc::mmap(anywhere, length, libc::PROT_READ, libc::MAP_SHARED, file, 0) };
-        let mapping = (start != libc::MAP_FAILED).then(|| Arc::new(Mapping { start, length }))?;
-        let weak = Arc::downgrade(&mapping);
-        let interval = RELEASE_INTERVAL * (1 + length / RELEASE_BYTES) as u32;
-        // Without the thread, the system still takes the pages back when it needs them.
-        drop(std::thread::Builder::new().spawn(move || release_pages(&weak, interval)));
-        Some(mapping)
-    }
-}
-
-impl Drop for Mapping {
-    fn drop(&mut self) {
-        // SAFETY: no slice of the mapping is left, because each borrows its owner.
-        unsafe { libc::munmap(self.start, self.length) };
-    }
+/// Maps a file that nothing will write again.
+fn map(file: &File) -> Option<Arc<Mmap>> {
+    // SAFETY: the file has no name, and its only writer has finished.
+    let mapping = Arc::new(unsafe { Mmap::map(file) }.ok()?);
+    let weak = Arc::downgrade(&mapping);
+    let interval = RELEASE_INTERVAL * (1 + mapping.len() / RELEASE_BYTES) as u32;
+    // Without the thread, the system still takes the pages back when it needs them.
+    drop(std::thread::Builder::new().spawn(move || release_pages(&weak, interval)));
+    Some(mapping)
 }
 
 /// Returns when the mapping has been dropped.
-fn release_pages(mapping: &Weak<Mapping>, interval: Duration) {
+fn release_pages(mapping: &Weak<Mmap>, interval: Duration) {
     // SAFETY: the next access to a page of a shared mapping finds the same content in the file.
-    let release = |it: Arc<Mapping>| unsafe { libc::madvise(it.start, it.length, libc::MADV_DONTNEED) };
+    let release = |mapping: Arc<Mmap>| unsafe { mapping.unchecked_advise(UncheckedAdvice::DontNeed) };
     while mapping.upgrade().map(release).is_some() {
         std::thread::sleep(interval);
     }

@@ -175,12 +175,6 @@ impl Names {
     }
 }
 
-/// `1 row`, `2 rows`.
-#[must_use]
-pub fn counted(count: u64, noun: &str) -> String {
-    annals_edn::counted(count, noun)
-}
-
 /// A SQL name as a part of an ident.
 fn word(name: &str, otherwise: &str) -> String {
     Some(slug(name)).filter(|slug| annals_edn::is_name(slug)).unwrap_or_else(|| otherwise.to_owned())

@@ -19,7 +19,7 @@ use crate::idle_results::{Event, Events, ResultStream};
 use crate::pool::GRACE;
 use crate::routes::RouteId;
 use crate::trace_context::traced;
-use crate::warnings::{Warning, of_header};
+use crate::warnings::Warning;
 use crate::whole_results::WholeResults;
 
 /// How long an event is awaited after the deadline. It may already be on its way.
@@ -96,7 +96,7 @@ impl Results {
             lease: Lease::default(),
         };
         results.reopen(None).await?;
-        results.accept_warnings(&of_header(&results.header))?;
+        results.accept_warnings(&results.header.warning_details.clone())?;
         results.mark_idle();
         Ok(results)
     }

@@ -164,15 +164,7 @@ impl Client {
             },
         )
         .await;
-        // A server that drops the state of a serializable transaction cannot recognize a resend of it.
-        let is_resend =
-            |error: &Error| error.code() == Code::TransactionIdReused && error.detail("rejected").is_none();
-        let answer = answer.map_err(|error| match request.data.is_some() && is_resend(&error) {
-            true => {
-                Error::new(Code::UnknownOutcome, "the commit was resent to a server of an earlier release")
-            }
-            false => self.note_failure(database, error),
-        });
+        let answer = answer.map_err(|error| self.note_failure(database, error));
         self.committed(database, answer.map_err(|error| outcome(error, id, attempts.has_unanswered()))?)
     }
 

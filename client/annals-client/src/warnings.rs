@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use annals_edn::WarningCode;
 use annals_wire::v1;
 use annals_wire::warning_as_error;
 
@@ -117,15 +116,6 @@ impl LoggedWarnings {
     }
 }
 
-/// The warnings of a header. A server of 0.2.0 has only the texts, and only one kind.
-pub(crate) fn of_header(header: &v1::ResultHeader) -> Vec<Warning> {
-    if !header.warning_details.is_empty() {
-        return header.warning_details.clone();
-    }
-    let warning = |text: &String| WarningCode::IncomparableTypes.warning(text.as_str(), "");
-    header.warnings.iter().map(|text| annals_wire::warning_to_wire(&warning(text))).collect()
-}
-
 /// One line with all parts of a warning.
 #[must_use]
 pub fn describe_warning(warning: &Warning) -> String {
@@ -147,12 +137,5 @@ mod tests {
         assert!(logged.add("first", &warning) && !logged.add("first", &other_argument));
         assert!((0..MAX_RECENT).all(|number| logged.add(&number.to_string(), &warning)));
         assert!(logged.add("first", &warning));
-    }
-
-    #[test]
-    fn the_text_of_an_earlier_server_gets_a_code() {
-        let warnings = of_header(&v1::ResultHeader { warnings: vec!["text".into()], ..Default::default() });
-        let expected = "text (INCOMPARABLE_TYPES; see docs/pitfalls.md#incomparable_types)";
-        assert_eq!(Vec::from_iter(warnings.iter().map(describe_warning)), [expected]);
     }
 }

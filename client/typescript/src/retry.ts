@@ -32,7 +32,7 @@ export class Backoff implements Failover {
 
 /** Returns the milliseconds that the server wants to be left alone, with jitter. 0.3.0 also spells the detail with hyphens. */
 export function requestedDelay({ details }: AnnalsError): number {
-  return (Number(details.retry_after_ms ?? details["retry-after-ms"]) || 0) * (1 + Math.random() / 2);
+  return (Number(details.retry_after_ms) || 0) * (1 + Math.random() / 2);
 }
 
 /** Whether a new connection to the same endpoint may reach a better server. */

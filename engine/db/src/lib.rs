@@ -45,6 +45,7 @@ pub mod text;
 mod thread_safe;
 pub mod transaction;
 pub mod tx;
+pub mod varint;
 
 pub use datoms::{column, datom, form, id, lineage, order, range, split_mix, value};
 pub use schema::bootstrap;

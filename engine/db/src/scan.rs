@@ -26,7 +26,7 @@ pub(crate) mod whole_attribute;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::Result;
 use crate::attribute_columns::{LayerWindow, RowOrder, Window};
@@ -57,7 +57,7 @@ pub(crate) struct ViewScan<'a> {
     columns: Columns,
     pub(crate) hints: ScanHints,
     /// the parts still to be opened, in reverse order
-    parts: SmallVec<[RangePart; 1]>,
+    parts: SmallVec<RangePart, 1>,
     open: OpenScan,
     /// the fold that could replace the open sources in later scans, if that would be faster
     fold: Option<Arc<FoldEntry>>,
@@ -104,7 +104,7 @@ impl<'a> ViewScan<'a> {
     pub(crate) fn new(sources: &'a Sources, range: &Range, columns: Columns) -> ViewScan<'a> {
         let mut parts = match range.index {
             Index::Avet => avet_parts(sources, range),
-            _ => smallvec![RangePart::Merge(range.clone())],
+            _ => SmallVec::from([RangePart::Merge(range.clone())]),
         };
         parts.reverse();
         ViewScan { sources, columns, hints: ScanHints::default(), parts, open: OpenScan::Nothing, fold: None }
@@ -242,7 +242,7 @@ fn by_value(sources: &Sources, a: AttrId, range: &Range) -> Result<ByValue> {
         sources,
         columns: Columns::ALL,
         hints: ScanHints::COMPLETE,
-        parts: smallvec![RangePart::Merge(Range::attr(a))],
+        parts: SmallVec::from([RangePart::Merge(Range::attr(a))]),
         open: OpenScan::Nothing,
         fold: None,
     };
@@ -256,7 +256,7 @@ fn by_value(sources: &Sources, a: AttrId, range: &Range) -> Result<ByValue> {
 
 /// One part per attribute: AVET if the attribute is complete there, otherwise AEVT sorted by value. A range over
 /// several attributes covers only those kept in AVET.
-fn avet_parts(sources: &Sources, range: &Range) -> SmallVec<[RangePart; 1]> {
+fn avet_parts(sources: &Sources, range: &Range) -> SmallVec<RangePart, 1> {
     let attr = |bound: &Bound<Key>| match bound {
         Bound::Included(key) | Bound::Excluded(key) => key.a,
         Bound::Unbounded => None,
@@ -265,7 +265,7 @@ fn avet_parts(sources: &Sources, range: &Range) -> SmallVec<[RangePart; 1]> {
     if let (Some(first), Some(last)) = (first, last)
         && first == last
     {
-        return smallvec![avet_part(sources, first, range.clone())];
+        return SmallVec::from([avet_part(sources, first, range.clone())]);
     }
     let excludes_all = |bound: &Bound<Key>| matches!(bound, Bound::Excluded(key) if key.a.is_none());
     if excludes_all(&range.start) || excludes_all(&range.end) {

@@ -28,7 +28,7 @@ pub(crate) struct Sources {
     pub(crate) indexed: Arc<IndexedState>,
     pub(crate) schemas: Arc<SchemaHistory>,
     /// the bootstrap, the committed novelty, then private overlays; each ends where the next begins
-    pub(crate) layers: SmallVec<[LayerView; 2]>,
+    pub(crate) layers: SmallVec<LayerView, 2>,
     pub(crate) view: View,
     /// the newest t
     pub(crate) basis: T,
@@ -132,11 +132,11 @@ impl Sources {
 }
 
 /// The bootstrap layer, and an empty committed layer that starts at `base`.
-pub(crate) fn fresh_layers(base: T, tuning: Tuning) -> SmallVec<[LayerView; 2]> {
+pub(crate) fn fresh_layers(base: T, tuning: Tuning) -> SmallVec<LayerView, 2> {
     let end = bootstrap::datoms().len() as u32;
     let bootstrap = LayerView { layer: bootstrap_layer().clone(), end, upto: 0 };
     let line = LayerView { layer: Arc::new(Layer::new(base.0, tuning)), end: 0, upto: base.0 };
-    SmallVec::from_buf([bootstrap, line])
+    SmallVec::inline([bootstrap, line])
 }
 
 /// The datoms of t 0, which all databases share.

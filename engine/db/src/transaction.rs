@@ -27,10 +27,11 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::datoms::codec::{Reader, put_blob, put_value, put_varint, put_zigzag};
+use crate::datoms::codec::{Reader, put_blob, put_value, put_zigzag};
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::value::Value;
+use crate::varint::put_varint;
 
 /// An evaluated transaction: its row of the transaction table and its datoms. Its `:db/txInstant` is `instant`, and is
 /// not among the datoms.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use annals_db::reads::{ReadSet, Recorder};
 use annals_db::{AttrId, Db};
+use annals_edn::counted;
 use annals_edn::{Edn, Keyword, Node};
 use annals_query::Explanation;
 use annals_query::ast::FindShape;
@@ -163,13 +164,5 @@ impl fmt::Display for Report {
             writeln!(f, "  {name}: {reads}")?;
         }
         Ok(())
-    }
-}
-
-fn counted(count: usize, noun: &str) -> String {
-    match (count, noun) {
-        (1, _) => format!("1 {noun}"),
-        (_, "entity") => format!("{count} entities"),
-        _ => format!("{count} {noun}s"),
     }
 }

@@ -36,12 +36,12 @@ pub(crate) const TX: usize = 3;
 pub(crate) const OP: usize = 4;
 
 /// One item per position of a pattern. The five positions of a database pattern need no allocation.
-pub(crate) type ByPosition<T> = SmallVec<[T; 5]>;
+pub(crate) type ByPosition<T> = SmallVec<T, 5>;
 
 /// The default value for each of `positions` positions.
 pub(crate) fn none<T: Default>(positions: usize) -> ByPosition<T> {
     match positions {
-        5 => ByPosition::from_buf(Default::default()),
+        5 => ByPosition::inline::<5>(Default::default()),
         _ => (0..positions).map(|_| T::default()).collect(),
     }
 }

@@ -31,7 +31,7 @@ use annals_peer::db::{Db, T};
 use annals_peer::query::policy::FeedReader;
 pub use annals_results::QUERY_BYTES;
 use annals_transport::Caller;
-pub use annals_wire::v1::next_request::Request as AnyRead;
+pub use annals_wire::v1::read_chunk_request::Request as AnyRead;
 use annals_wire::{Message, v1};
 use futures_util::StreamExt;
 

@@ -94,10 +94,7 @@ impl Forward {
         match self.call(&(), deadline, send).await {
             Ok(mut reports) => reports.pop(),
             Err(status) => {
-                let error = match status.code() {
-                    tonic::Code::Unimplemented => "a transactor runs an earlier release".to_owned(),
-                    _ => format!("the leader did not report: {}", from_status(&status).message()),
-                };
+                let error = format!("the leader did not report: {}", from_status(&status).message());
                 Some(v1::ServerReport { transactor: true, error, ..Default::default() })
             }
         }

@@ -17,10 +17,7 @@ type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
 impl LiveService for Service {
-    type LiveStream = Responses<v1::LiveResponse>;
-    type FollowStream = Responses<v1::FollowResponse>;
-
-    async fn live(&self, request: Request<Streaming<v1::LiveRequest>>) -> Reply<Self::LiveStream> {
+    async fn live(&self, request: Request<Streaming<v1::LiveRequest>>) -> Reply<Responses<v1::LiveResponse>> {
         let (caller, audit) = (caller(&request)?, LiveAudit::of(&request));
         let fragments = Fragments::default();
         let (received, opened) = (audit.clone(), fragments.clone());
@@ -33,7 +30,7 @@ impl LiveService for Service {
         Ok(Response::new(fragments.divide(responses).map_err(status_of).boxed()))
     }
 
-    async fn follow(&self, request: Request<v1::FollowRequest>) -> Reply<Self::FollowStream> {
+    async fn follow(&self, request: Request<v1::FollowRequest>) -> Reply<Responses<v1::FollowResponse>> {
         let responses = self.api.follow(&caller(&request)?, request.into_inner()).await;
         reply(responses.map(|responses| responses.map_err(status_of).boxed()))
     }

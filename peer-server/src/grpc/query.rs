@@ -30,50 +30,41 @@ macro_rules! reply_stream {
     }};
 }
 
-/// Converts one of the three equivalent `request` oneofs to [`AnyRead`], with the call's deadline applied.
-macro_rules! any_read {
-    ($request:expr, $module:ident) => {
-        timed_read($request.map(|request| {
-            request.request.map(|request| match request {
-                v1::$module::Request::Query(request) => AnyRead::Query(request),
-                v1::$module::Request::Datoms(request) => AnyRead::Datoms(request),
-                v1::$module::Request::Log(request) => AnyRead::Log(request),
-                v1::$module::Request::IndexPull(request) => AnyRead::IndexPull(request),
-            })
-        }))
-    };
-}
-
 #[tonic::async_trait]
 impl QueryService for Service {
-    type QueryStream = Messages<v1::QueryResponse>;
-    type ReadStream = Messages<v1::ReadResponse>;
-    type DatomsStream = Messages<v1::DatomsResponse>;
-    type LogStream = Messages<v1::LogResponse>;
-    type IndexPullStream = Messages<v1::IndexPullResponse>;
-
-    async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<Self::QueryStream> {
+    async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<Messages<v1::QueryResponse>> {
         let events = self.api.run_query(&caller(&request)?, &timed_stream(request, |m| &mut m.options)).await;
         reply_stream!(events, QueryResponse, query_response)
     }
 
-    async fn datoms(&self, request: Request<v1::DatomsRequest>) -> Reply<Self::DatomsStream> {
+    async fn datoms(&self, request: Request<v1::DatomsRequest>) -> Reply<Messages<v1::DatomsResponse>> {
         let events = self.api.datoms(&caller(&request)?, timed_stream(request, |m| &mut m.options)).await;
         reply_stream!(events, DatomsResponse, datoms_response)
     }
 
-    async fn log(&self, request: Request<v1::LogRequest>) -> Reply<Self::LogStream> {
+    async fn log(&self, request: Request<v1::LogRequest>) -> Reply<Messages<v1::LogResponse>> {
         let events = self.api.log(&caller(&request)?, timed_stream(request, |m| &mut m.options)).await;
         reply_stream!(events, LogResponse, log_response)
     }
 
-    async fn index_pull(&self, request: Request<v1::IndexPullRequest>) -> Reply<Self::IndexPullStream> {
+    async fn index_pull(
+        &self,
+        request: Request<v1::IndexPullRequest>,
+    ) -> Reply<Messages<v1::IndexPullResponse>> {
         let events = self.api.index_pull(&caller(&request)?, timed_stream(request, |m| &mut m.options)).await;
         reply_stream!(events, IndexPullResponse, index_pull_response)
     }
 
-    async fn read(&self, request: Request<v1::ReadRequest>) -> Reply<Self::ReadStream> {
-        let (caller, read) = (caller(&request)?, any_read!(request, read_request)?);
+    async fn read(&self, request: Request<v1::ReadRequest>) -> Reply<Messages<v1::ReadResponse>> {
+        let caller = caller(&request)?;
+        let read = timed_read(request.map(|message| {
+            message.request.map(|read| match read {
+                v1::read_request::Request::Query(request) => AnyRead::Query(request),
+                v1::read_request::Request::Datoms(request) => AnyRead::Datoms(request),
+                v1::read_request::Request::Log(request) => AnyRead::Log(request),
+                v1::read_request::Request::IndexPull(request) => AnyRead::IndexPull(request),
+            })
+        }))?;
         let events = match read {
             AnyRead::Query(ref query) => self.api.run_query(&caller, query).await,
             other => Box::pin(self.api.read(&caller, other)).await,
@@ -82,13 +73,7 @@ impl QueryService for Service {
     }
 
     async fn read_chunk(&self, request: Request<v1::ReadChunkRequest>) -> Reply<v1::ReadChunkResponse> {
-        reply(self.api.read_chunk(&caller(&request)?, any_read!(request, read_chunk_request)?).await)
-    }
-
-    async fn next(&self, request: Request<v1::NextRequest>) -> Reply<v1::NextResponse> {
-        let response = self.api.read_chunk(&caller(&request)?, timed_read(request.map(|m| m.request))?).await;
-        let v1::ReadChunkResponse { header, chunk, trailer } = response.map_err(status_of)?;
-        reply(Ok(v1::NextResponse { header, chunk, trailer }))
+        reply(self.api.read_chunk(&caller(&request)?, timed_read(request.map(|m| m.request))?).await)
     }
 
     async fn explain(&self, request: Request<v1::ExplainRequest>) -> Reply<v1::ExplainResponse> {
@@ -111,15 +96,6 @@ impl QueryService for Service {
 
     async fn speculate(&self, request: Request<v1::SpeculateRequest>) -> Reply<v1::SpeculateResponse> {
         reply(self.api.speculate(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
-    }
-
-    async fn with(&self, request: Request<v1::WithRequest>) -> Reply<v1::WithResponse> {
-        let caller = caller(&request)?;
-        let v1::WithRequest { database, timeout_ms } = timed(request, |m| &mut m.timeout_ms);
-        let response =
-            self.api.speculate(&caller, v1::SpeculateRequest { database, timeout_ms, answer_bytes: 0 }).await;
-        let v1::SpeculateResponse { incarnation, basis_t, reports, .. } = response.map_err(status_of)?;
-        reply(Ok(v1::WithResponse { incarnation, basis_t, reports }))
     }
 }
 

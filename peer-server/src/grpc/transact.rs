@@ -21,9 +21,6 @@ pub(crate) const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl TransactService for Service {
-    type TransactStreamStream = Responses;
-    type TransactManyStream = Outcomes;
-
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         reply(self.api.transact(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }

@@ -13,9 +13,6 @@ use annals_wire::v1::subscribe_response::Message;
 
 use crate::Result;
 
-/// The version of a cluster whose transactors send no rules.
-const FIRST_VERSION: u32 = 1;
-
 /// The receiving side of the rules, across subscriptions.
 pub(super) struct RuleReceiver {
     control: AccessControl,
@@ -41,11 +38,15 @@ impl RuleReceiver {
     /// Processes one message. `confirmed` is the time up to which its sender is known to have all commits.
     ///
     /// # Errors
-    /// `CLUSTER_VERSION` if the transactor is too old for the rules that this peer already has.
+    /// `CLUSTER_VERSION` if the subscription does not start with the rules. Without them, this peer would serve
+    /// revoked clients.
     pub(super) fn take(&mut self, message: &Message, confirmed: Option<Instant>) -> Result<()> {
         match message {
             Message::Access(rules) => self.receive(rules),
-            _ if !self.received => self.receive_none()?,
+            _ if !self.received => {
+                let message = "the transactor has sent no access rules";
+                return Err(Error::new(Code::ClusterVersion, message).hint("upgrade the transactor"));
+            }
             _ => {}
         }
         if let Some(at) = confirmed {
@@ -67,18 +68,6 @@ impl RuleReceiver {
             Some(installed) if installed.revision >= rules.revision => self.held_back = Some(rules.clone()),
             _ => self.install(rules.clone()),
         }
-    }
-
-    /// Handles a transactor of a release that has no rules.
-    fn receive_none(&mut self) -> Result<()> {
-        let version = self.installed.as_ref().map_or(FIRST_VERSION, |rules| rules.cluster_version);
-        if version > FIRST_VERSION {
-            let message = format!("the transactor does not support cluster version {version}");
-            return Err(Error::new(Code::ClusterVersion, message)
-                .hint("upgrade the transactor, or restart this peer if it was moved to another cluster"));
-        }
-        self.receive(&v1::AccessRules { cluster_version: FIRST_VERSION, ..v1::AccessRules::default() });
-        Ok(())
     }
 
     fn install(&mut self, mut rules: v1::AccessRules) {
@@ -125,10 +114,8 @@ mod tests {
     }
 
     #[test]
-    fn a_transactor_without_rules_is_followed_only_before_finalization() {
+    fn a_transactor_without_rules_is_not_followed() {
         let receiver = &mut RuleReceiver::new(AccessControl::default());
-        assert_eq!(subscribe(receiver, &[], true).unwrap(), None);
-        assert_eq!(receiver.control.cluster_version(), 1);
         assert_eq!(subscribe(receiver, &[rules(9, 1)], true).unwrap(), Some(1));
         assert_eq!(subscribe(receiver, &[], true).unwrap_err().code(), Code::ClusterVersion);
         assert_eq!(receiver.control.cluster_version(), 2);

@@ -1,17 +1,16 @@
-//! The cryptography of TLS.
+//! The cryptography of TLS. Each configuration names its provider, so the default of the process is the program's choice.
 
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 
-/// The algorithms of all TLS connections. rustls would prefer P-384 for the key exchange, which is far slower in ring.
+/// The algorithms of a client. It offers P-384 last, for proxies that accept nothing else.
 #[must_use]
-#[expect(
-    deprecated,
-    reason = "ring is the only cryptography library, although it has no post-quantum key exchange"
-)]
 pub fn crypto_provider() -> CryptoProvider {
-    CryptoProvider {
-        kx_groups: vec![X25519, SECP256R1, SECP384R1],
-        ..rustls::crypto::ring::default_provider()
-    }
+    CryptoProvider { kx_groups: vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1], ..default_provider() }
+}
+
+/// The algorithms of a server. If they included P-384, rustls would prefer it to the faster groups.
+pub(crate) fn server_provider() -> CryptoProvider {
+    CryptoProvider { kx_groups: vec![X25519MLKEM768, X25519, SECP256R1], ..default_provider() }
 }

@@ -1,6 +1,6 @@
 //! TLS settings for clients and servers, loaded from certificate files and reloaded without closing connections.
 //!
-//! Only TLS 1.3 is supported, with the ring provider. A server requests a client certificate and verifies it if one is
+//! Only TLS 1.3 is supported, with aws-lc-rs. A server requests a client certificate and verifies it if one is
 //! presented. Whether a call requires one is decided per call ([`crate::auth`]), so health checks work without. When
 //! any file changes, all settings are rebuilt, so the trusted CAs rotate too. Files that fail validation are never
 //! used. The web listener has a separate certificate, a [`WebTls`].
@@ -282,10 +282,7 @@ impl Material {
         Ok(Self {
             digest: texts.digest(),
             client: Arc::new(client_config(&provider, roots, own.as_ref())?),
-            server: own
-                .as_ref()
-                .map(|own| server_config(&provider, verifier, own).map(Arc::new))
-                .transpose()?,
+            server: own.as_ref().map(|own| server_config(verifier, own).map(Arc::new)).transpose()?,
             ca_end_s,
             facts: own.as_ref().map(|own| own.facts.clone()),
             identity: own.and_then(|own| own.identity),
@@ -332,7 +329,7 @@ fn client_config(
 ) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])
-        .expect("ring speaks TLS 1.3")
+        .expect("aws-lc-rs supports TLS 1.3")
         .with_root_certificates(roots);
     let mut config = match own {
         None => builder.with_no_client_auth(),
@@ -345,13 +342,12 @@ fn client_config(
 }
 
 fn server_config(
-    provider: &Arc<CryptoProvider>,
     verifier: Arc<dyn ClientCertVerifier>,
     own: &OwnCertificate<'_>,
 ) -> Result<ServerConfig, Error> {
-    let mut config = ServerConfig::builder_with_provider(provider.clone())
+    let mut config = ServerConfig::builder_with_provider(Arc::new(crate::crypto::server_provider()))
         .with_protocol_versions(&[&TLS13])
-        .expect("ring speaks TLS 1.3")
+        .expect("aws-lc-rs supports TLS 1.3")
         .with_client_cert_verifier(verifier)
         .with_single_cert(own.chain.clone(), own.key.clone_key())
         .map_err(|error| own.source.invalid(error))?;

@@ -23,10 +23,8 @@ pub trait Encode: Message + Sized {
 impl Encode for v1::EntityResponse {}
 impl Encode for v1::ExplainResponse {}
 impl Encode for v1::SpeculateResponse {}
-impl Encode for v1::WithResponse {}
 impl Encode for v1::DbStatsResponse {}
 impl Encode for v1::ReadChunkResponse {}
-impl Encode for v1::NextResponse {}
 
 macro_rules! streamed {
     ($($response:ident $module:ident),*) => {

@@ -42,8 +42,6 @@ pub const RECONNECT: &str = "reconnect";
 /// The detail that is sent as `false` with an error that [`is_too_demanding`].
 pub const RETRYABLE: &str = "retryable";
 
-/// The name of [`RETRY_AFTER_MS`] in errors that predate it.
-const RETRY_AFTER_MS_ALIAS: &str = "retry-after-ms";
 const RETRY_INFO_URL: &str = "type.googleapis.com/google.rpc.RetryInfo";
 const ERROR_INFO_URL: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 const ERROR_DETAIL_URL: &str = "type.googleapis.com/annals.v1.ErrorDetail";
@@ -178,7 +176,7 @@ pub fn asks_to_reconnect(error: &Error) -> bool {
 
 fn retry_after_ms(error: &Error) -> Option<u32> {
     let mut details = error.details().iter();
-    details.find(|(name, _)| name == RETRY_AFTER_MS || name == RETRY_AFTER_MS_ALIAS)?.1.parse().ok()
+    details.find(|(name, _)| name == RETRY_AFTER_MS)?.1.parse().ok()
 }
 
 fn retry_info(delay_ms: u32) -> Any {

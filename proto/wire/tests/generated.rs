@@ -1,8 +1,5 @@
 //! Checks that the code in `src/generated` matches the `.proto` files, and that the `ErrorCode` enum matches the table
 //! of error codes. `ANNALS_REGENERATE=1 cargo test -p annals-wire --test generated` regenerates both.
-//!
-//! Service methods that are newer than [`REQUIRED_METHODS`] get default implementations, so that existing
-//! implementations of the server traits still compile.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,13 +7,10 @@ use std::path::{Path, PathBuf};
 
 use annals_edn::Code;
 use prost::Message as _;
-use prost_types::{FileDescriptorSet, MethodDescriptorProto, ServiceDescriptorProto};
+use prost_types::FileDescriptorSet;
 
 const CODE: &str = "annals.v1.rs";
 const DESCRIPTORS: &str = "annals.v1.bin";
-/// The last contract whose methods have no default implementation. It must not advance with later releases: a default
-/// for a streaming method removes its associated type, so adding or removing one breaks implementations.
-const REQUIRED_METHODS: &[u8] = include_bytes!("../../../tests/compatibility/contract-4/annals.v1.binpb");
 const GRPC_ONLY: &str = "#[cfg(feature = \"grpc\")]";
 const ERROR_CODES: &str = "annals/v1/error_code.proto";
 const ERROR_CODES_HEAD: &str = "\
@@ -58,68 +52,27 @@ fn descriptors() -> FileDescriptorSet {
 /// Generates the expected code and descriptors.
 fn generate() -> (String, Vec<u8>) {
     let mut descriptors = descriptors();
-    let required = FileDescriptorSet::decode(REQUIRED_METHODS).expect("the frozen contract decodes");
-    let code = with_defaults(tonic_code(&descriptors, "current", false), &descriptors, &required);
+    let code = tonic_code(&descriptors);
     for file in &mut descriptors.file {
         file.source_code_info = None;
     }
     (code, descriptors.encode_to_vec())
 }
 
-/// Runs tonic's generator in a temporary directory of this name. It gives defaults to all methods or to none.
-fn tonic_code(descriptors: &FileDescriptorSet, directory: &str, defaults: bool) -> String {
-    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("wire").join(directory);
+/// Runs tonic's generator. A server responds with `UNIMPLEMENTED` to the methods that it does not define.
+fn tonic_code(descriptors: &FileDescriptorSet) -> String {
+    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("wire");
     fs::create_dir_all(&out).expect("the target directory is writable");
     tonic_prost_build::configure()
         .out_dir(&out)
         .build_transport(false)
-        .generate_default_stubs(defaults)
+        .generate_default_stubs(true)
         .client_mod_attribute(".", GRPC_ONLY)
         .server_mod_attribute(".", GRPC_ONLY)
         .bytes(".")
         .compile_fds(descriptors.clone())
         .expect("code generation succeeds");
     fs::read_to_string(out.join(CODE)).expect("code was generated")
-}
-
-fn services(descriptors: &FileDescriptorSet) -> impl Iterator<Item = &ServiceDescriptorProto> {
-    descriptors.file.iter().flat_map(|file| &file.service)
-}
-
-/// Adds a default implementation to every method that is not in `required`.
-fn with_defaults(mut code: String, descriptors: &FileDescriptorSet, required: &FileDescriptorSet) -> String {
-    for service in services(descriptors) {
-        let released = services(required).filter(|old| old.name == service.name).flat_map(|old| &old.method);
-        let released: Vec<&str> = released.map(MethodDescriptorProto::name).collect();
-        let start = code.find(&format!("pub trait {}:", service.name())).expect("a service has a trait");
-        for (position, method) in service.method.iter().enumerate() {
-            if !released.contains(&method.name()) {
-                let server = with_default(&code[start..], position, method);
-                code.replace_range(start.., &server);
-            }
-        }
-    }
-    code
-}
-
-/// Adds a default implementation to the method at `position` of the trait with which `code` starts.
-fn with_default(code: &str, position: usize, method: &MethodDescriptorProto) -> String {
-    let (start, _) = code.match_indices("async fn ").nth(position).expect("the trait has the method");
-    let (signature, after) = code[start..].split_once(';').expect("the method has no body");
-    let before = &code[..start];
-    let body = " {\n            Err(tonic::Status::unimplemented(\"Not yet implemented\"))\n        }";
-    if !method.server_streaming() {
-        return format!("{before}{signature}{body}{after}");
-    }
-    // An associated type cannot have a default, so the method returns a boxed stream instead.
-    let name = method.name();
-    let boxed = format!("BoxStream<{}>", method.output_type().replace(".annals.v1.", "super::"));
-    let declaration = format!("        /// Server streaming response type for the {name} method.");
-    let (head, rest) = before.split_once(&declaration).expect("the stream has an associated type");
-    let (_, comment) = rest.split_once(";\n").expect("the declaration ends");
-    let signature = signature.replace(&format!("Self::{name}Stream"), &boxed);
-    let after = after.replacen(&format!("T::{name}Stream;"), &format!("{boxed};"), 1);
-    format!("{head}{comment}{signature}{body}{after}")
 }
 
 /// Generates the enum of error codes. Existing codes keep their numbers from `held`, and a new code gets the next one.
@@ -182,16 +135,4 @@ fn generated_code_is_current() {
         fs::read(folder.join(DESCRIPTORS)).expect("readable") == descriptors,
         "{DESCRIPTORS} is stale: {stale}"
     );
-}
-
-#[test]
-fn new_methods_get_the_default_implementations_of_tonic() {
-    let descriptors = descriptors();
-    let all_new = FileDescriptorSet::default();
-    let actual = with_defaults(tonic_code(&descriptors, "required", false), &descriptors, &all_new);
-    let expected = tonic_code(&descriptors, "defaults", true);
-    // Longer types are wrapped differently.
-    let unformatted = |code: &str| code.replace([' ', '\n', ','], "");
-    assert!(expected.contains("BoxStream<"), "tonic generated no default for a streaming method");
-    assert!(unformatted(&actual) == unformatted(&expected), "the defaults differ from those of tonic");
 }

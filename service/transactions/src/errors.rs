@@ -1,6 +1,7 @@
 //! The errors that every writer reports in the same words.
 
 use annals_edn::{Code, Error};
+use annals_wire::error::RETRY_AFTER_MS;
 
 /// The error for a request that follows a failed one.
 #[must_use]
@@ -26,7 +27,7 @@ pub fn unknown_outcome() -> Error {
 /// The error for a request that does not fit in the writer's queue.
 #[must_use]
 pub fn queue_full() -> Error {
-    Error::new(Code::Overloaded, "too many transactions are queued").with("retry-after-ms", 100)
+    Error::new(Code::Overloaded, "too many transactions are queued").with(RETRY_AFTER_MS, 100)
 }
 
 /// The error for the creation of a database whose name is in use.

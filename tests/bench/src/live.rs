@@ -21,7 +21,6 @@ use crate::opponents::Opponents;
 use crate::point_queries::runtime;
 use crate::report::Report;
 use server::Server;
-pub use server::total;
 use subscriber::{Subject, Subscribers};
 use tasks::Tasks;
 use writes::{Load, Writer};

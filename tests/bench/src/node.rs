@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 use annals_client::{Client, Profile};
 use anyhow::{Context, Result, ensure};

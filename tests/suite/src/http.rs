@@ -44,8 +44,6 @@ impl OverHttp {
     /// # Errors
     /// `INTERNAL` if a runtime or an HTTP client cannot be created.
     pub fn new(client: Client, protocol: Protocol, url: &str, key: &str) -> Result<OverHttp, Error> {
-        // Fails only if another test has installed it.
-        let _ = annals_transport::crypto_provider().install_default();
         let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().map_err(fault)?;
         let endpoint = Endpoint { client: http, url: url.to_owned(), key: key.to_owned() };
         Ok(OverHttp { remote: Remote::new(client)?, endpoint, protocol })

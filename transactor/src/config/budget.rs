@@ -43,7 +43,7 @@ pub(crate) struct MemoryBudget {
 impl Default for MemoryBudget {
     /// The budget of a member with ample memory. It has no reserve, because its thresholds are configured elsewhere.
     fn default() -> Self {
-        Self::new(u64::MAX, 0, None, None).without_reserve()
+        Self { small_bytes: 0, reserve_bytes: 0, ..Self::new(u64::MAX, 0, None, None) }
     }
 }
 
@@ -74,11 +74,6 @@ impl MemoryBudget {
             queued_bytes: share.clamp(16 * MIB, 64 * MIB),
             read_ahead_bytes: share.clamp(32 * MIB, 256 * MIB),
         }
-    }
-
-    /// The same budget, in which no database is small.
-    pub(crate) fn without_reserve(self) -> Self {
-        Self { small_bytes: 0, reserve_bytes: 0, ..self }
     }
 
     /// The load of novelty that a member exceeds only if it cannot help it. A follower has no backpressure.

@@ -9,8 +9,6 @@ mod segment_store;
 mod store_marker;
 
 use std::collections::HashSet;
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -32,7 +30,7 @@ use super::Receipt;
 use super::job_progress::JobProgress;
 use super::{Author, CommittedRequest, DatabaseSize, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::Config;
-use crate::machine::{ID_LEVELS_VERSION, REFERENCES_VERSION, RootRef, Tx, WORD_INDEX_VERSION};
+use crate::machine::{RootRef, Tx};
 use index_jobs::IndexJobs;
 use maintenance::Maintenance;
 use rate_limiter::RateLimiter;
@@ -64,13 +62,11 @@ pub struct DbEngine {
     function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
     named: Mutex<HashSet<Incarnation>>,
-    /// The cluster version, which decides what may be written.
-    cluster_version: AtomicU32,
 }
 
 annals_db::thread_safe! {
     DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies,
-    warnings, function_timeout, named, cluster_version
+    warnings, function_timeout, named
 }
 
 impl Default for DbEngine {
@@ -88,7 +84,6 @@ impl Default for DbEngine {
             policies: Policies::default(),
             warnings: HeldWarnings::default(),
             named: Mutex::default(),
-            cluster_version: AtomicU32::new(1),
             function_timeout: None,
         }
     }
@@ -146,24 +141,6 @@ impl DbEngine {
             policies: &self.policies,
             warnings: &self.warnings,
         }
-    }
-
-    fn has_word_indexes(&self) -> bool {
-        self.cluster_version.load(Relaxed) >= WORD_INDEX_VERSION
-    }
-
-    fn has_id_levels(&self) -> bool {
-        self.cluster_version.load(Relaxed) >= ID_LEVELS_VERSION
-    }
-
-    /// Rejects a schema that a member of an earlier release could not read.
-    fn check_supported(&self, schema: &annals_db::Schema) -> Result<(), Error> {
-        if self.cluster_version.load(Relaxed) >= REFERENCES_VERSION || !schema.has_reference_properties() {
-            return Ok(());
-        }
-        let message = format!("checked references need cluster version {REFERENCES_VERSION}");
-        Err(Error::new(Code::ClusterVersion, message)
-            .hint("upgrade all servers, then run 'annals cluster finalize'"))
     }
 
     /// Reserves the memory that evaluating `request` takes. Its datoms are about as large as its forms.
@@ -249,7 +226,6 @@ impl Engine for DbEngine {
         };
         let Evaluated { after, body, encoded } =
             self.evaluator().evaluate(value, evaluation).map_err(with_progress)?;
-        self.check_supported(after.schema())?;
         let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
         // The transaction's instant is a datom too.
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
@@ -272,11 +248,7 @@ impl Engine for DbEngine {
     }
 
     fn awaits_index(&self, value: &Db) -> bool {
-        annals_transactions::awaits_index(value) || (self.has_word_indexes() && value.lacks_word_index())
-    }
-
-    fn set_cluster_version(&self, version: u32) {
-        self.cluster_version.store(version, Relaxed);
+        annals_transactions::awaits_index(value) || value.lacks_word_index()
     }
 
     fn novelty_datoms(&self, value: &Db) -> u64 {
@@ -312,7 +284,7 @@ impl Engine for DbEngine {
 
     fn build_all(&self, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
         let built = match self.store() {
-            Ok(store) => batch::build(store, jobs, self.has_word_indexes(), self.has_id_levels()),
+            Ok(store) => batch::build(store, jobs),
             Err(error) => return vec![Err(error); jobs.len()],
         };
         // This thread may now be idle, and the allocator would keep the buffers of the jobs.

@@ -29,7 +29,7 @@ use tonic::Status;
 use super::cursors::{Cursors, message, position_of};
 use crate::engine::Engine;
 use crate::group::GroupMember;
-use crate::machine::{ACCESS_VERSION, Rules};
+use crate::machine::Rules;
 use crate::raft::{RaftStatus, number_of};
 use crate::replica::changes::ChangeReader;
 use crate::replica::subscribers::Entry;
@@ -233,9 +233,7 @@ impl<E: Engine> Subscription<E> {
 
     /// Sends the rules, their confirmation and the catalog, so that a peer that has the catalog can accept keys.
     async fn begin(&mut self) -> Result<(), End> {
-        if self.version >= ACCESS_VERSION {
-            self.heartbeat().await?;
-        }
+        self.heartbeat().await?;
         let snapshot = self.cursors.snapshot();
         self.send(snapshot).await
     }
@@ -345,7 +343,7 @@ fn unsent_rules(rules: &mut watch::Receiver<Arc<Rules>>, version: u32) -> Result
         );
         return Err(End::Told(to_status(&Error::new(Code::ClusterVersion, message).hint("upgrade it"))));
     }
-    Ok((version >= ACCESS_VERSION).then_some(rules))
+    Ok(Some(rules))
 }
 
 fn stalled() -> End {

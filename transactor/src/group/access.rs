@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::new_databases::RecentDeletions;
 use super::{GroupMember, result_of};
 use crate::engine::Engine;
-use crate::machine::{ACCESS_VERSION, ChangeAccess, Command, CommandResult, Refusal, Rules};
+use crate::machine::{ChangeAccess, Command, CommandResult, Refusal, Rules};
 use crate::raft::unknown_outcome;
 
 /// The maximum number of keys, grants and revoked certificates together.
@@ -97,12 +97,6 @@ impl<E: Engine> GroupMember<E> {
         lift: &[String],
     ) -> Result<v1::UpdateAccessResponse, Error> {
         changes.iter().try_for_each(check_change)?;
-        // A member of an earlier release would halt on the command.
-        if self.committed().rules().cluster_version() < ACCESS_VERSION
-            && self.current_rules().await?.cluster_version() < ACCESS_VERSION
-        {
-            return Err(not_finalized());
-        }
         let asked = Instant::now();
         let result = match changes.iter().any(review::is_needed) {
             true => self.apply_reviewed(changes, lift).await?,
@@ -117,7 +111,9 @@ impl<E: Engine> GroupMember<E> {
             }
             CommandResult::Refused(Refusal::RuleExists(at)) => Err(exists(&changes[at])),
             CommandResult::Refused(Refusal::TooManyRules) => Err(too_many()),
-            _ => Err(not_finalized()),
+            other => {
+                Err(Error::new(Code::Internal, format!("unexpected result of an access change: {other:?}")))
+            }
         }
     }
 
@@ -171,14 +167,6 @@ fn command_of(changes: Vec<v1::AccessChange>) -> Command {
 
 fn grants_access(change: &v1::AccessChange) -> bool {
     matches!(change.change, Some(Change::CreateKey(_) | Change::CreateGrant(_) | Change::ReplaceGrant(_)))
-}
-
-fn not_finalized() -> Error {
-    let message = format!(
-        "keys, grants and revocations need cluster version {ACCESS_VERSION}, but the upgrade is not finalized"
-    );
-    Error::new(Code::ClusterVersion, message)
-        .hint("upgrade all transactors and peer servers, then run 'annals cluster finalize'")
 }
 
 fn exists(change: &v1::AccessChange) -> Error {

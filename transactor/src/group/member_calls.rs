@@ -35,7 +35,7 @@ pub(crate) trait MemberCalls: Send + Sync + 'static {
     async fn hold(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error>;
 
     /// Has a member write the indexes of some databases, each with the number of its build. Returns their roots in
-    /// order. A member of an earlier release writes only the first.
+    /// order.
     ///
     /// # Errors
     /// The member's error, or `UNREACHABLE`.

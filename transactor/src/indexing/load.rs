@@ -7,7 +7,7 @@ use annals_edn::{Code, Error};
 
 use crate::engine::{Engine, Restored};
 use crate::group::{GroupMember, blocking};
-use crate::machine::{Command, CommandResult, LOAD_VERSION, Provenance, RestoreDb, RootHash};
+use crate::machine::{Command, CommandResult, Provenance, RestoreDb, RootHash};
 use crate::replica::committed::DatabaseSlot;
 
 /// The time for a new leader to apply what its predecessor committed.
@@ -17,13 +17,9 @@ impl<E: Engine> GroupMember<E> {
     /// Checks that this cluster accepts loads, and returns the time for the transactions of one.
     ///
     /// # Errors
-    /// `NOT_LEADER`, `CLUSTER_VERSION`; `UNSUPPORTED` without a store; `NOT_READY` while the clock is suspect.
+    /// `NOT_LEADER`; `UNSUPPORTED` without a store; `NOT_READY` while the clock is suspect.
     pub(crate) async fn begin_load(&self) -> Result<i64, Error> {
         self.parts().raft.read_index(CATCH_UP).await?;
-        if self.committed().rules().cluster_version() < LOAD_VERSION {
-            let message = format!("a bulk load needs cluster version {LOAD_VERSION}");
-            return Err(Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize' first"));
-        }
         if !self.parts().engine.indexes() {
             return Err(Error::new(Code::Unsupported, "the server runs in memory"));
         }

@@ -22,7 +22,7 @@ use crate::engine::Engine;
 use crate::engine::ownership::{MarkListing, Ownership};
 use crate::group::{GroupMember, blocking};
 use crate::intake::Phase;
-use crate::machine::{RECOVERY_VERSION, RootHash, RootRef};
+use crate::machine::{RootHash, RootRef};
 use crate::raft::not_leader;
 
 const CONDITION: &str = "store_conflict";
@@ -95,7 +95,7 @@ pub(super) async fn allows_retirement<E: Engine>(group: &GroupMember<E>) -> bool
 /// stopped writing marks.
 ///
 /// # Errors
-/// `DIVERGED` if the other cluster is running, or its roots are the only ones left of a database; `CLUSTER_VERSION`,
+/// `DIVERGED` if the other cluster is running, or its roots are the only ones left of a database;
 /// `NOT_LEADER`; store errors. The conflict then remains.
 pub(crate) async fn claim<E: Engine>(group: &GroupMember<E>) -> Result<(), Error> {
     let Some(files) = owner_files(group) else { return Ok(()) };
@@ -111,11 +111,6 @@ async fn end_conflict<E: Engine>(group: &GroupMember<E>, files: OwnerFiles) -> R
         let marks = compare(group, &files, &mut ownership).await?;
         if ownership.conflict.is_none() {
             return Ok(());
-        }
-        if !has_marks(group) {
-            let message = format!("claiming the store needs cluster version {RECOVERY_VERSION}");
-            let hint = "stop the other cluster, then run 'annals cluster finalize'";
-            return Err(Error::new(Code::ClusterVersion, message).hint(hint));
         }
         if *writes_before.get_or_insert(ownership.foreign_writes) != ownership.foreign_writes {
             let message = "cannot claim the store: the other cluster is still running";
@@ -144,7 +139,7 @@ pub(super) async fn registered_databases<E: Engine>(group: &GroupMember<E>) -> O
 /// Records a deletion in a shared store. Its files can be removed only after a [`verify`], which may take longer than
 /// this process runs, and a later one would take them for another cluster's.
 pub(super) async fn record_deletion<E: Engine>(group: &GroupMember<E>, database: Incarnation) {
-    let Some(files) = owner_files(group).filter(|_| has_marks(group)) else { return };
+    let Some(files) = owner_files(group) else { return };
     if let Ok(Err(error)) =
         timeout(RECORD_TIMEOUT, blocking(group, move || files.put_deletion(database))).await
     {
@@ -207,8 +202,9 @@ async fn write_marks<E: Engine>(group: &GroupMember<E>, sequence: &mut u64) {
             return;
         }
     }
-    while !has_marks(group) {
-        sleep(MIN_PERIOD).await;
+    // The owner is derived from the token secret, which the oldest clusters get only when they first serve.
+    while serving_term(group).is_err() {
+        sleep(POLL_INTERVAL).await;
     }
     let Some(files) = owner_files(group) else { return };
     let (process, period_ms) = (group.parts().collector.process, period.as_millis() as u32);
@@ -249,7 +245,9 @@ async fn compare<E: Engine>(
         compare_roots(group, files, ownership).await?;
     }
     report(group, ownership.conflict.as_deref());
-    if let Some(reason) = ownership.conflict.clone().filter(|_| !ownership.is_recorded && has_marks(group)) {
+    if !ownership.is_recorded
+        && let Some(reason) = ownership.conflict.clone()
+    {
         let writer = files.clone();
         blocking(group, move || writer.put_conflict(&format!("{reason}\n"))).await?;
         ownership.is_recorded = true;
@@ -380,11 +378,6 @@ pub(super) fn serving_term<E: Engine>(group: &GroupMember<E>) -> Result<u64, Err
 /// The files of this cluster, if its store is shared.
 pub(super) fn owner_files<E: Engine>(group: &GroupMember<E>) -> Option<OwnerFiles> {
     Some(OwnerFiles::new(group.store().shared()?.clone(), group.committed().rules().store_owner()))
-}
-
-/// Whether the cluster may write marks and record a conflict.
-fn has_marks<E: Engine>(group: &GroupMember<E>) -> bool {
-    group.committed().rules().cluster_version() >= RECOVERY_VERSION
 }
 
 fn period<E: Engine>(group: &GroupMember<E>) -> Duration {

@@ -21,7 +21,7 @@ use crate::config::IndexConfig;
 use crate::engine::{Engine, Request};
 use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, blocking};
-use crate::machine::{RootRef, TENANTS_VERSION};
+use crate::machine::RootRef;
 use crate::replica::committed::DatabaseSlot;
 
 /// The minimum and the maximum pause between two checks of the damaged databases.
@@ -88,9 +88,7 @@ pub(super) async fn attribute_failures<E: Engine>(
 
 /// As the leader, appends copies of the novelty of a damaged database to the log, unless it has just done that.
 pub(super) async fn copy_novelty<E: Engine>(group: &GroupMember<E>, slot: &DatabaseSlot<E>) {
-    // An earlier release may not know a snapshot without a database's root.
-    let is_supported = group.committed().rules().cluster_version() >= TENANTS_VERSION;
-    let Some(_claim) = group.index_jobs().claim(slot.incarnation).filter(|_| is_supported) else { return };
+    let Some(_claim) = group.index_jobs().claim(slot.incarnation) else { return };
     let Some((damage, root)) = slot.damage().zip(slot.root()) else { return };
     if damage.copied.is_some_and(|at| at.elapsed() < COPY_INTERVAL) {
         return;

@@ -70,7 +70,10 @@ impl<E: Engine> Opener<E> {
     async fn open(&mut self, term: u64) {
         self.shared.gate.opening();
         self.shared.wake_all();
-        self.raft.finalize_if_new(term, || self.shared.committed.epoch() == 0).await;
+        let committed = &self.shared.committed;
+        self.raft
+            .raise_version(term, || committed.rules().cluster_version(), || committed.epoch() == 0)
+            .await;
         while *self.leadership.borrow() == Some(term) && !self.shared.workers.is_stopped() {
             let (node, boot_id) = (self.raft.node_id(), self.boot_id);
             let open = Command::OpenEpoch(OpenEpoch { node, boot_id, wall_ms: crate::clock::now_ms() });

@@ -18,7 +18,7 @@ use super::gate::{Epoch, Phase};
 use super::interrupt::interruptible;
 use super::{Receipt, Shared, log_scan};
 use crate::engine::{Author, CommittedRequest, Decision, Engine, Evaluation, find_as};
-use crate::machine::{Lineage, RECOVERY_VERSION, Section, Tx};
+use crate::machine::{Lineage, Section, Tx};
 use crate::raft::{not_leader, unknown_outcome};
 
 const TURN_TRANSACTIONS: usize = 64;
@@ -302,7 +302,7 @@ fn advance<E: Engine>(
     tx
 }
 
-/// The fence that makes the rejection of a resent request final. An earlier release would report its id as committed.
+/// The fence that makes the rejection of a resent request final.
 fn evaluated_fence<E: Engine>(
     shared: &Shared<E>,
     value: &E::Value,
@@ -312,9 +312,6 @@ fn evaluated_fence<E: Engine>(
 ) -> Option<Decision<E::Value>> {
     let author = work.author.as_ref()?;
     let fence = fence_for(&work.request, author, error)?;
-    if shared.committed.rules().cluster_version() < RECOVERY_VERSION {
-        return None;
-    }
     let evaluation = Evaluation { author: Some(author), ..Evaluation::new(&fence, now_ms) };
     supervised(&*shared.engine, value, evaluation, &Arc::default()).ok()
 }

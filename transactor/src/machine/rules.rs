@@ -25,16 +25,11 @@ pub const FIRST_VERSION: u32 = 1;
 pub const ACCESS_VERSION: u32 = 2;
 /// The first cluster version that has the reserve for small databases, and snapshots that omit deleted databases.
 pub(crate) const TENANTS_VERSION: u32 = 3;
-/// The first cluster version whose roots may have word indexes.
-pub(crate) const WORD_INDEX_VERSION: u32 = 3;
-/// The first cluster version in which a database can have checked references.
-pub(crate) const REFERENCES_VERSION: u32 = 4;
-/// The first cluster version that has bulk loads.
-pub(crate) const LOAD_VERSION: u32 = 4;
 /// The first cluster version that has final rejections, and timelines in its snapshots.
 pub(crate) const RECOVERY_VERSION: u32 = 5;
-/// The first cluster version whose roots may have several levels of client ids.
-pub(crate) const ID_LEVELS_VERSION: u32 = 5;
+/// The version of release 0.3.0. A leader raises any older version to this one before it accepts writes, so only the
+/// replay of stored entries and snapshots meets the versions above.
+pub(crate) const OLDEST_SERVED_VERSION: u32 = 5;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]

@@ -9,7 +9,7 @@
 //! rules     version 1: nothing; version 2: annals.v1.AccessRules bytes
 //! ```
 //!
-//! A cluster that is not finalized writes version 1, which the previous release can read.
+//! The state of cluster version 1 is written as version 1.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

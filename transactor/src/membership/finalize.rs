@@ -23,7 +23,7 @@ impl<E: Engine> GroupMember<E> {
         let mut changed = false;
         if self.current_rules().await?.cluster_version() < CLUSTER_VERSION {
             check_support(&status.await)?;
-            let result = self.command(&finalize_command()).await?;
+            let result = self.command(&finalize_command(CLUSTER_VERSION)).await?;
             changed = matches!(result, CommandResult::Rules { changed, .. } if changed.contains(&true));
             self.install_rules();
             tracing::info!(version = CLUSTER_VERSION, "upgrade finalized; older processes are rejected");

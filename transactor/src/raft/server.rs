@@ -123,12 +123,10 @@ impl RaftServer {
 
 #[tonic::async_trait]
 impl RaftService for RaftServer {
-    type AppendEntriesStream = BoxStream<'static, Result<v1::AppendEntriesResponse, Status>>;
-
     async fn append_entries(
         &self,
         request: Request<Streaming<v1::AppendEntriesRequest>>,
-    ) -> Result<Response<Self::AppendEntriesStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::AppendEntriesResponse, Status>>>, Status> {
         let (this, caller) = (self.clone(), caller(&request));
         let mut replication = ReplicationStream::default();
         // The first malformed or misaddressed message ends the stream in both directions.

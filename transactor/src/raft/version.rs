@@ -7,48 +7,65 @@ use annals_transport::auth::{CLUSTER_VERSION, keys};
 use tokio::time::{Instant, sleep};
 
 use super::host::{Outcome, RaftHandle};
-use crate::machine::{Command, FIRST_VERSION, Finalize};
+use crate::machine::{Command, Finalize, OLDEST_SERVED_VERSION};
 
-/// How long the first leader waits for an unresponsive member before the cluster starts without being finalized.
+/// How long the first leader waits for an unresponsive member before the cluster starts at an older version.
 const SUPPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(50);
 /// The timeout for applying the entries of earlier terms, in one attempt.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// The command that raises the cluster version to the latest that this release supports.
-pub(crate) fn finalize_command() -> Command {
-    Command::Finalize(Finalize { version: CLUSTER_VERSION, token_secret: keys::random_secret() })
+/// The command that raises the cluster version to `version`.
+pub(crate) fn finalize_command(version: u32) -> Command {
+    Command::Finalize(Finalize { version, token_secret: keys::random_secret() })
 }
 
 impl RaftHandle {
-    /// Finalizes a new cluster if all its members support that. Returns when it is decided, or `term` has ended.
+    /// Raises a cluster version that is too old to be served. Returns when that is done, or `term` has ended.
     ///
-    /// A cluster `is_new` until its first epoch opens, and the leader calls this before it opens one. If the leader
-    /// fails in between, the next one therefore does the same.
-    pub(crate) async fn finalize_if_new(&self, term: u64, is_new: impl Fn() -> bool) {
+    /// A cluster `is_new` until its first epoch opens, and then gets the latest version if all members support it.
+    /// Any other gets no later version than it needs, so that it can still be rolled back. The leader calls this before
+    /// it opens an epoch. If it fails in between, the next one therefore does the same.
+    pub(crate) async fn raise_version(
+        &self,
+        term: u64,
+        current: impl Fn() -> u32,
+        is_new: impl Fn() -> bool,
+    ) {
         let deadline = Instant::now() + SUPPORT_TIMEOUT;
-        while is_new() && *self.leadership().borrow() == Some(term) {
-            // The log may have an epoch that is not applied yet.
-            if self.read_index(CATCH_UP).await.is_ok() && is_new() {
-                match self.all_support_latest().await {
-                    Some(true) => {
-                        let outcome = self.propose(finalize_command().encode(), term).await.await;
-                        if matches!(outcome, Outcome::Applied { .. }) {
-                            return;
-                        }
-                    }
-                    None if Instant::now() < deadline => {}
-                    Some(false) | None => {
-                        tracing::warn!(
-                            "the cluster starts at version {FIRST_VERSION}, because a member is unreachable \
-                             or runs an earlier release; run 'annals cluster finalize' when that has changed"
-                        );
+        while current() < OLDEST_SERVED_VERSION && *self.leadership().borrow() == Some(term) {
+            // The log may have a finalization or an epoch that is not applied yet.
+            if self.read_index(CATCH_UP).await.is_ok() {
+                if current() >= OLDEST_SERVED_VERSION {
+                    return;
+                }
+                let version = match is_new() {
+                    true => self.version_of_new_cluster(deadline).await,
+                    false => Some(OLDEST_SERVED_VERSION),
+                };
+                if let Some(version) = version {
+                    let outcome = self.propose(finalize_command(version).encode(), term).await.await;
+                    if matches!(outcome, Outcome::Applied { .. }) {
+                        tracing::info!(version, "cluster version set");
                         return;
                     }
                 }
             }
-            if is_new() {
-                sleep(RETRY).await;
+            sleep(RETRY).await;
+        }
+    }
+
+    /// `None` while the choice depends on a member that may still respond before `deadline`.
+    async fn version_of_new_cluster(&self, deadline: Instant) -> Option<u32> {
+        match self.all_support_latest().await {
+            Some(true) => Some(CLUSTER_VERSION),
+            None if Instant::now() < deadline => None,
+            Some(false) | None => {
+                tracing::warn!(
+                    "the cluster starts at version {OLDEST_SERVED_VERSION}, because a member is unreachable \
+                     or runs an earlier release; run 'annals cluster finalize' when that has changed"
+                );
+                Some(OLDEST_SERVED_VERSION)
             }
         }
     }
@@ -62,7 +79,7 @@ impl RaftHandle {
         }
         let others = self.others();
         let (count, answers) = (others.len(), self.greet(others).await);
-        if answers.values().any(|answer| answer.supported_version.max(FIRST_VERSION) < CLUSTER_VERSION) {
+        if answers.values().any(|answer| answer.supported_version < CLUSTER_VERSION) {
             return Some(false);
         }
         (answers.len() == count).then_some(true)

@@ -22,7 +22,7 @@ use super::ring::Ring;
 use super::usage::MemoryUsage;
 use crate::config::MemoryBudget;
 use crate::engine::Engine;
-use crate::machine::{Lineage, RootRef, Rules, TENANTS_VERSION};
+use crate::machine::{Lineage, RootRef, Rules};
 
 /// The latest committed state of a database.
 #[derive(Clone)]
@@ -314,10 +314,6 @@ impl<E: Engine> Committed<E> {
     }
 
     pub(crate) fn set_rules(&self, rules: &Arc<Rules>) {
-        // A leader of an earlier release would reject all writes until it had indexed the reserve.
-        if rules.cluster_version() >= TENANTS_VERSION && self.usage.ledger().set_budget(self.usage.budget) {
-            self.changes.note_all();
-        }
         self.rules.send_if_modified(|known| {
             std::mem::replace(known, Arc::clone(rules)).revision() != rules.revision()
         });

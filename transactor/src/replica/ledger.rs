@@ -72,18 +72,6 @@ impl Ledger {
         *self = Self::new(self.budget);
     }
 
-    /// Classifies all databases by another budget. Returns false if it is the same.
-    pub(super) fn set_budget(&mut self, budget: MemoryBudget) -> bool {
-        if budget == self.budget {
-            return false;
-        }
-        let empty = Self { entry: self.entry, damaged: self.damaged.clone(), ..Self::new(budget) };
-        for (id, old) in std::mem::replace(self, empty).accounts {
-            self.update(id, |account| *account = old);
-        }
-        true
-    }
-
     /// Records that the next entry of the log has `bytes`.
     pub(super) fn begin_entry(&mut self, bytes: u64) {
         let min_bytes = self.log_extension() * RESERVE_PER_ENTRY / self.budget.reserve_bytes.max(1);
@@ -296,17 +284,6 @@ mod tests {
         assert_eq!(pins(&ledger), 0);
         ledger.begin_entry(1);
         assert_eq!(pins(&ledger), 1);
-    }
-
-    #[test]
-    fn existing_novelty_moves_into_a_new_reserve() {
-        let budget = ledger().budget;
-        let mut ledger = Ledger::new(budget.without_reserve());
-        (0..100).for_each(|id| write(&mut ledger, id, 100));
-        assert_eq!((ledger.load(Class::Small), ledger.load(Class::Large)), (0, 10_000));
-        assert!(ledger.set_budget(budget) && !ledger.set_budget(budget));
-        assert_eq!((ledger.load(Class::Small), ledger.load(Class::Large)), (500, 0));
-        assert_eq!(ledger.pinning(Class::Small, 0).next(), Some((10_000, Incarnation(0))));
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub(crate) struct MemoryUsage {
 
 impl MemoryUsage {
     pub(super) fn new(budget: MemoryBudget) -> Self {
-        Self { budget, ledger: Mutex::new(Ledger::new(budget.without_reserve())) }
+        Self { budget, ledger: Mutex::new(Ledger::new(budget)) }
     }
 
     /// Locks the accounts of novelty. Only the replica changes them.

@@ -196,9 +196,7 @@ impl<E: Engine> AdminService for Service<E> {
         let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local = || self.group.finalize_upgrade(self.whole(false));
-        let remote = |channel, call| async {
-            AdminServiceClient::new(channel).finalize_upgrade(call).await.map_err(explain_old_leader)
-        };
+        let remote = |channel, call| async { AdminServiceClient::new(channel).finalize_upgrade(call).await };
         origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
@@ -322,16 +320,6 @@ impl<E: Engine> AdminService for Service<E> {
         let remote = |channel, call| async { AdminServiceClient::new(channel).replace_member(call).await };
         origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
-}
-
-/// A leader of an earlier release does not know the request that finalizes an upgrade.
-fn explain_old_leader(status: Status) -> Status {
-    if status.code() != tonic::Code::Unimplemented {
-        return status;
-    }
-    let error =
-        Error::new(Code::ClusterVersion, "cannot finalize the upgrade: the leader runs an earlier release");
-    to_status(&error.hint("upgrade all transactors and peer servers, then try again"))
 }
 
 /// The timeout of the leader's work: slightly less than that of the request, so that the response arrives in time.

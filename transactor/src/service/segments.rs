@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::interval;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use crate::engine::job_progress::JobProgress;
@@ -140,10 +141,10 @@ impl<E: Engine> Service<E> {
 
 #[tonic::async_trait]
 impl<E: Engine> SegmentService for Service<E> {
-    type FetchStream = ReceiverStream<Result<v1::FetchResponse, Status>>;
-    type BuildIndexStream = ReceiverStream<Result<v1::BuildIndexResponse, Status>>;
-
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
+    async fn fetch(
+        &self,
+        request: Request<v1::FetchRequest>,
+    ) -> Result<Response<BoxStream<v1::FetchResponse>>, Status> {
         let upload = self.upload_of(&request);
         let v1::FetchRequest { hashes, names_only } = request.into_inner();
         let hashes = names(&hashes).map_err(|error| to_status(&error))?;
@@ -169,7 +170,7 @@ impl<E: Engine> SegmentService for Service<E> {
             // A burst of fetches starts dozens of threads, which later fetches keep alive by using them in turn.
             release_thread_pages();
         });
-        let mut response = Response::new(ReceiverStream::new(receive));
+        let mut response = Response::new(Box::pin(ReceiverStream::new(receive)) as BoxStream<_>);
         if self.group.parts().raft.leadership().borrow().is_some() {
             response.metadata_mut().insert(annals_transport::client::segments::LEADS, 1_u32.into());
         }
@@ -250,7 +251,7 @@ impl<E: Engine> SegmentService for Service<E> {
     async fn build_index(
         &self,
         request: Request<v1::BuildIndexRequest>,
-    ) -> Result<Response<Self::BuildIndexStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::BuildIndexResponse>>, Status> {
         let builds = builds_of(request.get_ref()).map_err(|error| to_status(&error))?;
         let (group, draining) = (self.group.clone(), self.draining.clone());
         let (send, receive) = mpsc::channel(AHEAD);
@@ -272,7 +273,7 @@ impl<E: Engine> SegmentService for Service<E> {
                 let _ = send.try_send(Ok(answer));
             }
         });
-        Ok(Response::new(ReceiverStream::new(receive)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receive)) as BoxStream<_>))
     }
 }
 

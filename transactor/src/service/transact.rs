@@ -121,9 +121,6 @@ pub(super) fn response<E: Engine>(
 
 #[tonic::async_trait]
 impl<E: Engine> TransactService for Service<E> {
-    type TransactStreamStream = stream::Responses;
-    type TransactManyStream = Outcomes;
-
     async fn transact(
         &self,
         request: Request<v1::TransactRequest>,
@@ -141,7 +138,7 @@ impl<E: Engine> TransactService for Service<E> {
     async fn transact_many(
         &self,
         request: Request<Streaming<v1::TransactManyRequest>>,
-    ) -> Result<Response<Self::TransactManyStream>, Status> {
+    ) -> Result<Response<Outcomes>, Status> {
         let (connection, group) = (caller(&request)?, self.group.clone());
         let answers = outcomes(request, &self.backlog, self.draining.clone(), move |call| {
             let (caller, group) = (connection.sender_of(&call), group.clone());

@@ -9,10 +9,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use annals_client::{Code, Error};
 use annals_store::Location;
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use jiff::Timestamp;
 use percent_encoding::percent_decode_str;
-use ring::hmac;
 use url::Url;
 use url::form_urlencoded::Serializer;
 
@@ -165,7 +166,9 @@ impl LinkOptions {
     }
 
     fn expiry(&self) -> String {
-        humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(self.expires)).to_string()
+        Timestamp::try_from(UNIX_EPOCH + Duration::from_secs(self.expires))
+            .unwrap_or(Timestamp::MAX)
+            .to_string()
     }
 }
 

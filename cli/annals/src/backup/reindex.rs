@@ -16,8 +16,8 @@ use annals_db::{Db, Incarnation, Index, Lineage, T};
 use annals_store::standalone::{Config, IndexJob, Standalone, StoredIndex};
 use annals_store::{Caches, Location, Position, RemoteSegments, Store};
 use annals_wire::v1;
+use aws_lc_rs::rand::{SystemRandom, generate};
 use bytes::Bytes;
-use ring::rand::{SystemRandom, generate};
 use tempfile::TempDir;
 
 use super::history::{Existing, add_restore_point};

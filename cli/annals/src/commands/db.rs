@@ -6,6 +6,7 @@ use std::time::Duration;
 use annals_client::internal::{delete_database, undelete_database};
 use annals_client::{Client, Code, Edn, Error};
 use annals_wire::v1;
+use jiff::fmt::friendly::SpanPrinter;
 
 use crate::args::{DbCommand, Flexibility};
 use crate::commands::{Outcome, activity, entity, from_group_or_peers, is_standalone, read};
@@ -82,7 +83,7 @@ fn recovery_notes(
     };
     let options: String =
         target.iter().map(|(option, value)| format!(" {option} {}", quote(value))).collect();
-    let period = humantime::format_duration(Duration::from_secs(retain_seconds));
+    let period = SpanPrinter::new().unsigned_duration_to_string(&Duration::from_secs(retain_seconds));
     let mut notes = vec![
         format!("deleted {name}; to recover it at t {root_t}, run this within {period}:"),
         format!("  annals{options} db undelete {name} {root}"),

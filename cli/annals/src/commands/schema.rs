@@ -169,13 +169,11 @@ async fn plans(wanted: &Wanted, client: &Client, arguments: &SchemaArguments) ->
     Ok(plans.buffered(CONCURRENCY).collect().await)
 }
 
-/// Prints the warnings, and each distinct plan once, with `is_named` below the databases that have it.
+/// Prints each distinct plan once, with `is_named` below the databases that have it.
 fn show(plans: &Plans, is_named: bool) -> std::io::Result<()> {
     let mut groups = BTreeMap::<Vec<String>, Vec<&str>>::new();
     for (name, plan) in plans {
         let Ok(plan) = plan else { continue };
-        let prefix = if is_named { format!("{name}: ") } else { String::new() };
-        plan.warnings.iter().for_each(|warning| note(format_args!("{prefix}warning: {warning}")));
         if plan.has_differences() {
             groups.entry(plan.lines().collect()).or_default().push(name);
         }

@@ -9,7 +9,7 @@ use super::changes::{Pairs, Wanted};
 use super::definition::MEMBERS;
 use super::installed::Installed;
 use super::steps::{self, Phase};
-use super::{backfill, blockers, foreign_keys, parts};
+use super::{backfill, blockers, parts};
 use crate::export::reader::Reader;
 
 /// How long a scan of an attribute may take, and how long a new index may take to build.
@@ -29,8 +29,6 @@ pub struct Plan {
     pub extra: Vec<String>,
     /// Why the file cannot be applied.
     pub problems: Vec<String>,
-    /// What needs a repair, whatever the file says.
-    pub warnings: Vec<String>,
 }
 
 impl Plan {
@@ -83,9 +81,7 @@ impl Migration<'_> {
         let pairs = Pairs::of(self.wanted, &installed, None);
         let extra =
             pairs.extra().map(|have| format!("- {} {} is only in the database", have.kind(), have.ident));
-        let warnings = foreign_keys::warnings(reader, &pairs).await;
-        let mut plan =
-            Plan { changes: pairs.changes(), extra: extra.collect(), problems: pairs.problems(), warnings };
+        let mut plan = Plan { changes: pairs.changes(), extra: extra.collect(), problems: pairs.problems() };
         let unfilled = unfilled(reader, &pairs).await?;
         plan.changes.extend(
             unfilled.iter().map(|name| format!("~ backfill {name}, which is missing from some entities")),

@@ -1,6 +1,7 @@
 //! Parses dates and times as spreadsheets save them in any locale. Without an offset they are UTC.
 
 use annals_edn::instant::parse;
+use jiff::civil::{Date, Time};
 
 /// Which number of `01/02/2026` is the day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,20 +13,10 @@ pub enum DayOrder {
     MonthFirst,
 }
 
-const MONTHS: [&str; 12] = [
-    "january",
-    "february",
-    "march",
-    "april",
-    "may",
-    "june",
-    "july",
-    "august",
-    "september",
-    "october",
-    "november",
-    "december",
-];
+/// The formats of a date whose parts are separated by spaces.
+const YEAR_FIRST: [&str; 3] = ["%Y %m %d", "%Y %b %d", "%Y %B %d"];
+const YEAR_LAST: [&str; 4] = ["%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y"];
+const TIMES: [&str; 4] = ["%H:%M", "%H:%M:%S%.f", "%I:%M %p", "%I:%M:%S%.f %p"];
 
 /// The shortest date: `1/2/26`.
 const LEAST: usize = 6;
@@ -65,8 +56,7 @@ fn read(text: &str, order: DayOrder, is_expected: bool) -> Option<i64> {
         }
         None => (text, "00:00"),
     };
-    let (year, month, day) = date_of(date, order, is_expected)?;
-    parse(&format!("{year:04}-{month:02}-{day:02}T{}", time_of(time)?)).ok()
+    parse(&format!("{}T{}", date_of(date, order, is_expected)?, time_of(time)?)).ok()
 }
 
 /// A shortcut for `2026-12-18 14:05:00+01`, as SQL databases write times.
@@ -90,85 +80,60 @@ fn exact(text: &str) -> Option<i64> {
     if has_day { parse(text).ok() } else { None }
 }
 
-fn date_of(text: &str, order: DayOrder, is_expected: bool) -> Option<(u32, u32, u32)> {
-    let mut parts = text.split(['-', '/', '.', ' ', ',']).filter(|part| !part.is_empty());
-    let parts = [parts.next()?, parts.next()?, parts.next().filter(|_| parts.next().is_none())?];
-    let short = is_short(text.trim_end_matches([',', ' ']), parts, is_expected);
-    let year = |text: &str| {
-        let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-        let number = text.parse::<u32>().ok().filter(|_| digits)?;
-        match text.len() {
-            4 => Some(number),
-            // Two-digit years are interpreted as spreadsheets do.
-            2 if short => Some(if number < 30 { 2000 + number } else { 1900 + number }),
-            _ => None,
+fn date_of(text: &str, order: DayOrder, is_expected: bool) -> Option<Date> {
+    let parts = Vec::from_iter(text.split(['-', '/', '.', ' ', ',']).filter(|part| !part.is_empty()));
+    let parts: [&str; 3] = parts.try_into().ok()?;
+    // The only abbreviation that has four letters.
+    let [first, second, third] =
+        parts.map(|part| if part.eq_ignore_ascii_case("sept") { "sep" } else { part });
+    let is_number = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+    if first.len() == 4 && is_number(first) {
+        let date = format!("{first} {second} {third}");
+        return YEAR_FIRST.iter().find_map(|format| Date::strptime(format, &date).ok());
+    }
+    let has_month_name = !is_number(first) || !is_number(second);
+    // Two-digit years are interpreted as spreadsheets do.
+    let century = match third.len() {
+        4 => "",
+        2 if has_month_name || has_short_year(text, parts, is_expected) => {
+            if third < "30" {
+                "20"
+            } else {
+                "19"
+            }
         }
-    };
-    let small = |text: &str| Some(text).filter(|text| text.len() <= 2)?.parse::<u32>().ok();
-    let [first, second, third] = parts;
-    if let Some(year) = year(first).filter(|_| !short) {
-        let month = small(second).or_else(|| month_named(second))?;
-        return Some((year, month, small(third)?));
-    }
-    let year = year(third)?;
-    match (month_named(first), month_named(second)) {
-        (Some(month), None) => return Some((year, month, small(second)?)),
-        (None, Some(month)) => return Some((year, month, small(first)?)),
-        _ => {}
-    }
-    let (first, second) = (small(first)?, small(second)?);
-    // Dates separated by dots are never month-first.
-    match order {
-        DayOrder::MonthFirst if !text.contains('.') => Some((year, first, second)),
-        _ => Some((year, second, first)),
-    }
-}
-
-/// True if the last of the `parts` of `text` is a two-digit year. Numbers separated by hyphens are codes, and those
-/// separated by dots are versions unless each has two digits or a date `is_expected`.
-fn is_short(text: &str, [first, second, third]: [&str; 3], is_expected: bool) -> bool {
-    if third.len() != 2 || (first.len() == 4 && month_named(first).is_none()) {
-        return false;
-    }
-    let has_month_name = month_named(first).or_else(|| month_named(second)).is_some();
-    let is_separated_by = |mark: char| text.split(mark).eq([first, second, third]);
-    has_month_name || is_separated_by('/') || (is_separated_by('.') && (is_expected || text.len() == 8))
-}
-
-fn month_named(text: &str) -> Option<u32> {
-    let text = text.to_ascii_lowercase();
-    let at =
-        MONTHS.iter().position(|month| text.len() >= 3 && month.starts_with(text.trim_end_matches('t')))?;
-    u32::try_from(at + 1).ok()
-}
-
-/// Converts `2:05 PM +0100` to `14:05+01:00`.
-fn time_of(text: &str) -> Option<String> {
-    let (clock, offset) = text.find(['+', '-', 'Z']).map_or((text, ""), |at| text.split_at(at));
-    let (clock, half) = halves(clock.trim_end());
-    let (hour, rest) = clock.split_once(':')?;
-    let hour = match (hour.parse::<u32>().ok()?, half) {
-        (hour, None) => hour,
-        (12, Some(half)) => half,
-        (hour @ 1..12, Some(half)) => hour + half,
         _ => return None,
     };
-    let offset = match offset.as_bytes() {
-        [_, _, _] => format!("{offset}:00"),
-        [_, _, _, b'0'..=b'9', _] => format!("{}:{}", &offset[..3], &offset[3..]),
-        _ => offset.to_owned(),
+    let formats: &[&str] = match order {
+        _ if !is_number(third) => &[],
+        _ if has_month_name => &YEAR_LAST,
+        // Dates separated by dots are never month-first.
+        DayOrder::MonthFirst if !text.contains('.') => &["%m %d %Y"],
+        _ => &["%d %m %Y"],
     };
-    Some(format!("{hour:02}:{rest}{offset}"))
+    let date = format!("{first} {second} {century}{third}");
+    formats.iter().find_map(|format| Date::strptime(format, &date).ok())
 }
 
-/// Splits off `AM` or `PM`, and returns the hours that it adds.
-fn halves(clock: &str) -> (&str, Option<u32>) {
-    let at = clock.len().saturating_sub(2);
-    match clock.get(at..).map(str::to_ascii_uppercase).as_deref() {
-        Some("AM") => (clock[..at].trim_end(), Some(0)),
-        Some("PM") => (clock[..at].trim_end(), Some(12)),
-        _ => (clock, None),
-    }
+/// Whether the last of the three numbers in `text` is a two-digit year. Numbers separated by hyphens are codes, and
+/// those separated by dots are versions unless each has two digits or a date `is_expected`.
+fn has_short_year(text: &str, parts: [&str; 3], is_expected: bool) -> bool {
+    let text = text.trim_end_matches([',', ' ']);
+    let is_separated_by = |mark: char| text.split(mark).eq(parts);
+    is_separated_by('/') || (is_separated_by('.') && (is_expected || text.len() == 8))
+}
+
+/// Converts `2:05 PM +0100` to `14:05:00+01:00`.
+fn time_of(text: &str) -> Option<String> {
+    let (clock, offset) = text.find(['+', '-', 'Z']).map_or((text, ""), |at| text.split_at(at));
+    // Some locales write a non-breaking space before AM or PM.
+    let clock = clock.trim_end().replace(char::is_whitespace, " ");
+    let time = TIMES.iter().find_map(|format| Time::strptime(format, &clock).ok())?;
+    Some(match offset.as_bytes() {
+        [_, _, _] => format!("{time}{offset}:00"),
+        [_, _, _, b'0'..=b'9', _] => format!("{time}{}:{}", &offset[..3], &offset[3..]),
+        _ => format!("{time}{offset}"),
+    })
 }
 
 #[cfg(test)]
@@ -215,6 +180,8 @@ mod tests {
             ("9/3/99 2:05 PM", month, "1999-09-03T14:05"),
             ("9/3/18, 14:05", day, "2018-03-09T14:05"),
             ("3-Sep-18", month, "2018-09-03"),
+            ("Sept. 3, 2018 2:05:09pm", day, "2018-09-03T14:05:09"),
+            ("3 OCT 2018 2:05\u{202f}AM", day, "2018-10-03T02:05"),
             ("June 3, 18", day, "2018-06-03"),
             ("2018/9/13", day, "2018-09-13"),
             ("2018-Sep-13", day, "2018-09-13"),
@@ -259,6 +226,11 @@ mod tests {
             "1234-5678",
             "may 5",
             "marble 3, 2020",
+            "Apt 4-12",
+            "MAT-10-2041",
+            "ttt 1 2020",
+            "1122 3 2026",
+            "112 Dec 2026",
         ] {
             assert_eq!(instant(text, DayOrder::DayFirst), None, "{text}");
         }

@@ -6,7 +6,7 @@ use super::{Origin, Plan};
 use crate::catalog::OnDelete;
 use crate::selection::{Link, Selected};
 
-/// Marks an import whose key columns are checked. `annals schema diff` looks for it.
+/// Marks an import whose key columns are checked. An import that 0.3.0 has begun sends the same transaction.
 const CHECKED: &str = "SQL import: key columns are checked";
 
 /// The forms that enforce the foreign keys of an import.

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use annals_edn::{Edn, Keyword, read_one};
 use annals_files::Type;
 
+use annals_edn::counted;
+
 use super::foreign_keys::target;
-use super::{Attribute, Names, Origin, Plan, counted};
+use super::{Attribute, Names, Origin, Plan};
 use crate::catalog::{Ignored, Letters};
 use crate::selection::{Link, Selected};
 use crate::survey::Survey;

@@ -2,9 +2,11 @@
 
 use annals_files::Type;
 
+use annals_edn::counted;
+
 use super::differences::Difference::{Changed, OmittedData, OmittedRule};
 use super::differences::Differences;
-use super::{Origin, TablePlan, counted};
+use super::{Origin, TablePlan};
 use crate::catalog::{Column, Omitted, SEQUENCES};
 use crate::options::Options;
 use crate::selection::Selected;

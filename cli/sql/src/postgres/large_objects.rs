@@ -1,11 +1,11 @@
 //! Reads the content of large objects in place of the numbers that refer to them, and counts those that remain.
 
 use annals_edn::Error;
+use annals_edn::counted;
 use annals_files::Type;
 
 use super::types::form;
 use crate::catalog::{Catalog, IndexKind, Source, Table, quoted};
-use crate::mapping::counted;
 use crate::options::Options;
 use crate::value::Scalar;
 

@@ -50,11 +50,7 @@ impl Mode {
 }
 
 pub(super) fn config(parameters: &Parameters, mode: Mode) -> Result<ClientConfig, Error> {
-    #[expect(
-        deprecated,
-        reason = "ring is the only cryptography library, although it has no post-quantum key exchange"
-    )]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let is =
         |name: &str, version: &str| parameters.get(name).is_some_and(|it| it.eq_ignore_ascii_case(version));
     for name in ["ssl_min_protocol_version", "ssl_max_protocol_version"] {

@@ -974,7 +974,6 @@ type ResultHeader struct {
 	BasisT         uint64                 `protobuf:"varint,5,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	ServedBy       string                 `protobuf:"bytes,6,opt,name=served_by,json=servedBy,proto3" json:"served_by,omitempty"`
 	CursorId       []byte                 `protobuf:"bytes,7,opt,name=cursor_id,json=cursorId,proto3" json:"cursor_id,omitempty"`
-	Warnings       []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	WarningDetails []*WarningDetail       `protobuf:"bytes,9,rep,name=warning_details,json=warningDetails,proto3" json:"warning_details,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1055,13 +1054,6 @@ func (x *ResultHeader) GetServedBy() string {
 func (x *ResultHeader) GetCursorId() []byte {
 	if x != nil {
 		return x.CursorId
-	}
-	return nil
-}
-
-func (x *ResultHeader) GetWarnings() []string {
-	if x != nil {
-		return x.Warnings
 	}
 	return nil
 }
@@ -1487,7 +1479,7 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\n" +
 	"ColumnInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\"\x91\x03\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\"\x85\x03\n" +
 	"\fResultHeader\x122\n" +
 	"\x05shape\x18\x01 \x01(\x0e2\x1c.annals.goclient.ResultShapeR\x05shape\x125\n" +
 	"\acolumns\x18\x02 \x03(\v2\x1b.annals.goclient.ColumnInfoR\acolumns\x12<\n" +
@@ -1496,9 +1488,8 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x05 \x01(\x04R\x06basisT\x12\x1b\n" +
 	"\tserved_by\x18\x06 \x01(\tR\bservedBy\x12\x1b\n" +
-	"\tcursor_id\x18\a \x01(\fR\bcursorId\x12\x1a\n" +
-	"\bwarnings\x18\b \x03(\tR\bwarnings\x12G\n" +
-	"\x0fwarning_details\x18\t \x03(\v2\x1e.annals.goclient.WarningDetailR\x0ewarningDetails\"\xa7\x01\n" +
+	"\tcursor_id\x18\a \x01(\fR\bcursorId\x12G\n" +
+	"\x0fwarning_details\x18\t \x03(\v2\x1e.annals.goclient.WarningDetailR\x0ewarningDetailsJ\x04\b\b\x10\tR\bwarnings\"\xa7\x01\n" +
 	"\rResultTrailer\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\x04R\browCount\x12\x1d\n" +
 	"\n" +

@@ -813,180 +813,6 @@ func (*ReadResponse_Chunk) isReadResponse_Message() {}
 
 func (*ReadResponse_Trailer) isReadResponse_Message() {}
 
-type NextRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Types that are valid to be assigned to Request:
-	//
-	//	*NextRequest_Query
-	//	*NextRequest_Datoms
-	//	*NextRequest_Log
-	//	*NextRequest_IndexPull
-	Request       isNextRequest_Request `protobuf_oneof:"request"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *NextRequest) Reset() {
-	*x = NextRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[7]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *NextRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*NextRequest) ProtoMessage() {}
-
-func (x *NextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[7]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use NextRequest.ProtoReflect.Descriptor instead.
-func (*NextRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{7}
-}
-
-func (x *NextRequest) GetRequest() isNextRequest_Request {
-	if x != nil {
-		return x.Request
-	}
-	return nil
-}
-
-func (x *NextRequest) GetQuery() *QueryRequest {
-	if x != nil {
-		if x, ok := x.Request.(*NextRequest_Query); ok {
-			return x.Query
-		}
-	}
-	return nil
-}
-
-func (x *NextRequest) GetDatoms() *DatomsRequest {
-	if x != nil {
-		if x, ok := x.Request.(*NextRequest_Datoms); ok {
-			return x.Datoms
-		}
-	}
-	return nil
-}
-
-func (x *NextRequest) GetLog() *LogRequest {
-	if x != nil {
-		if x, ok := x.Request.(*NextRequest_Log); ok {
-			return x.Log
-		}
-	}
-	return nil
-}
-
-func (x *NextRequest) GetIndexPull() *IndexPullRequest {
-	if x != nil {
-		if x, ok := x.Request.(*NextRequest_IndexPull); ok {
-			return x.IndexPull
-		}
-	}
-	return nil
-}
-
-type isNextRequest_Request interface {
-	isNextRequest_Request()
-}
-
-type NextRequest_Query struct {
-	Query *QueryRequest `protobuf:"bytes,1,opt,name=query,proto3,oneof"`
-}
-
-type NextRequest_Datoms struct {
-	Datoms *DatomsRequest `protobuf:"bytes,2,opt,name=datoms,proto3,oneof"`
-}
-
-type NextRequest_Log struct {
-	Log *LogRequest `protobuf:"bytes,3,opt,name=log,proto3,oneof"`
-}
-
-type NextRequest_IndexPull struct {
-	IndexPull *IndexPullRequest `protobuf:"bytes,4,opt,name=index_pull,json=indexPull,proto3,oneof"`
-}
-
-func (*NextRequest_Query) isNextRequest_Request() {}
-
-func (*NextRequest_Datoms) isNextRequest_Request() {}
-
-func (*NextRequest_Log) isNextRequest_Request() {}
-
-func (*NextRequest_IndexPull) isNextRequest_Request() {}
-
-type NextResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResultHeader          `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Chunk         *Chunk                 `protobuf:"bytes,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	Trailer       *ResultTrailer         `protobuf:"bytes,3,opt,name=trailer,proto3" json:"trailer,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *NextResponse) Reset() {
-	*x = NextResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[8]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *NextResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*NextResponse) ProtoMessage() {}
-
-func (x *NextResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[8]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use NextResponse.ProtoReflect.Descriptor instead.
-func (*NextResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{8}
-}
-
-func (x *NextResponse) GetHeader() *ResultHeader {
-	if x != nil {
-		return x.Header
-	}
-	return nil
-}
-
-func (x *NextResponse) GetChunk() *Chunk {
-	if x != nil {
-		return x.Chunk
-	}
-	return nil
-}
-
-func (x *NextResponse) GetTrailer() *ResultTrailer {
-	if x != nil {
-		return x.Trailer
-	}
-	return nil
-}
-
 type ExplainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Query         *QueryRequest          `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
@@ -997,7 +823,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[9]
+	mi := &file_annals_goclient_query_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +835,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[9]
+	mi := &file_annals_goclient_query_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +848,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{9}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExplainRequest) GetQuery() *QueryRequest {
@@ -1051,7 +877,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[10]
+	mi := &file_annals_goclient_query_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +889,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[10]
+	mi := &file_annals_goclient_query_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +902,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{10}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExplainResponse) GetIncarnation() []byte {
@@ -1121,7 +947,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[11]
+	mi := &file_annals_goclient_query_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +959,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[11]
+	mi := &file_annals_goclient_query_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +972,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{11}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PullRequest) GetDatabase() *DatabaseValue {
@@ -1204,7 +1030,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[12]
+	mi := &file_annals_goclient_query_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1042,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[12]
+	mi := &file_annals_goclient_query_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1055,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{12}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PullResponse) GetIncarnation() []byte {
@@ -1278,7 +1104,7 @@ type SpeculateRequest struct {
 
 func (x *SpeculateRequest) Reset() {
 	*x = SpeculateRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[13]
+	mi := &file_annals_goclient_query_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1116,7 @@ func (x *SpeculateRequest) String() string {
 func (*SpeculateRequest) ProtoMessage() {}
 
 func (x *SpeculateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[13]
+	mi := &file_annals_goclient_query_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1129,7 @@ func (x *SpeculateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpeculateRequest.ProtoReflect.Descriptor instead.
 func (*SpeculateRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{13}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SpeculateRequest) GetDatabase() *DatabaseValue {
@@ -1339,7 +1165,7 @@ type SpeculateResponse struct {
 
 func (x *SpeculateResponse) Reset() {
 	*x = SpeculateResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[14]
+	mi := &file_annals_goclient_query_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1177,7 @@ func (x *SpeculateResponse) String() string {
 func (*SpeculateResponse) ProtoMessage() {}
 
 func (x *SpeculateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[14]
+	mi := &file_annals_goclient_query_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1190,7 @@ func (x *SpeculateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpeculateResponse.ProtoReflect.Descriptor instead.
 func (*SpeculateResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{14}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SpeculateResponse) GetIncarnation() []byte {
@@ -1395,118 +1221,6 @@ func (x *SpeculateResponse) GetTransactionToken() []byte {
 	return nil
 }
 
-type WithRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Database      *DatabaseValue         `protobuf:"bytes,1,opt,name=database,proto3" json:"database,omitempty"`
-	TimeoutMs     uint32                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *WithRequest) Reset() {
-	*x = WithRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[15]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *WithRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*WithRequest) ProtoMessage() {}
-
-func (x *WithRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[15]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use WithRequest.ProtoReflect.Descriptor instead.
-func (*WithRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{15}
-}
-
-func (x *WithRequest) GetDatabase() *DatabaseValue {
-	if x != nil {
-		return x.Database
-	}
-	return nil
-}
-
-func (x *WithRequest) GetTimeoutMs() uint32 {
-	if x != nil {
-		return x.TimeoutMs
-	}
-	return 0
-}
-
-type WithResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Incarnation   []byte                 `protobuf:"bytes,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	BasisT        uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
-	Reports       []*TransactionReport   `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *WithResponse) Reset() {
-	*x = WithResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *WithResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*WithResponse) ProtoMessage() {}
-
-func (x *WithResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use WithResponse.ProtoReflect.Descriptor instead.
-func (*WithResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{16}
-}
-
-func (x *WithResponse) GetIncarnation() []byte {
-	if x != nil {
-		return x.Incarnation
-	}
-	return nil
-}
-
-func (x *WithResponse) GetBasisT() uint64 {
-	if x != nil {
-		return x.BasisT
-	}
-	return 0
-}
-
-func (x *WithResponse) GetReports() []*TransactionReport {
-	if x != nil {
-		return x.Reports
-	}
-	return nil
-}
-
 type DatomsRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Database        *DatabaseValue         `protobuf:"bytes,1,opt,name=database,proto3" json:"database,omitempty"`
@@ -1521,7 +1235,7 @@ type DatomsRequest struct {
 
 func (x *DatomsRequest) Reset() {
 	*x = DatomsRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[17]
+	mi := &file_annals_goclient_query_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1247,7 @@ func (x *DatomsRequest) String() string {
 func (*DatomsRequest) ProtoMessage() {}
 
 func (x *DatomsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[17]
+	mi := &file_annals_goclient_query_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1260,7 @@ func (x *DatomsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatomsRequest.ProtoReflect.Descriptor instead.
 func (*DatomsRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{17}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DatomsRequest) GetDatabase() *DatabaseValue {
@@ -1605,7 +1319,7 @@ type DatomsResponse struct {
 
 func (x *DatomsResponse) Reset() {
 	*x = DatomsResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[18]
+	mi := &file_annals_goclient_query_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1331,7 @@ func (x *DatomsResponse) String() string {
 func (*DatomsResponse) ProtoMessage() {}
 
 func (x *DatomsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[18]
+	mi := &file_annals_goclient_query_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1344,7 @@ func (x *DatomsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatomsResponse.ProtoReflect.Descriptor instead.
 func (*DatomsResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{18}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DatomsResponse) GetMessage() isDatomsResponse_Message {
@@ -1703,7 +1417,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[19]
+	mi := &file_annals_goclient_query_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1429,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[19]
+	mi := &file_annals_goclient_query_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1442,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{19}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogRequest) GetDatabase() *DatabaseValue {
@@ -1787,7 +1501,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[20]
+	mi := &file_annals_goclient_query_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1513,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[20]
+	mi := &file_annals_goclient_query_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1526,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{20}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LogResponse) GetMessage() isLogResponse_Message {
@@ -1886,7 +1600,7 @@ type IndexPullRequest struct {
 
 func (x *IndexPullRequest) Reset() {
 	*x = IndexPullRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[21]
+	mi := &file_annals_goclient_query_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +1612,7 @@ func (x *IndexPullRequest) String() string {
 func (*IndexPullRequest) ProtoMessage() {}
 
 func (x *IndexPullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[21]
+	mi := &file_annals_goclient_query_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +1625,7 @@ func (x *IndexPullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexPullRequest.ProtoReflect.Descriptor instead.
 func (*IndexPullRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{21}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *IndexPullRequest) GetDatabase() *DatabaseValue {
@@ -1977,7 +1691,7 @@ type IndexPullResponse struct {
 
 func (x *IndexPullResponse) Reset() {
 	*x = IndexPullResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[22]
+	mi := &file_annals_goclient_query_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1989,7 +1703,7 @@ func (x *IndexPullResponse) String() string {
 func (*IndexPullResponse) ProtoMessage() {}
 
 func (x *IndexPullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[22]
+	mi := &file_annals_goclient_query_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2002,7 +1716,7 @@ func (x *IndexPullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexPullResponse.ProtoReflect.Descriptor instead.
 func (*IndexPullResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{22}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *IndexPullResponse) GetMessage() isIndexPullResponse_Message {
@@ -2075,7 +1789,7 @@ type EntityRequest struct {
 
 func (x *EntityRequest) Reset() {
 	*x = EntityRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[23]
+	mi := &file_annals_goclient_query_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +1801,7 @@ func (x *EntityRequest) String() string {
 func (*EntityRequest) ProtoMessage() {}
 
 func (x *EntityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[23]
+	mi := &file_annals_goclient_query_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +1814,7 @@ func (x *EntityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntityRequest.ProtoReflect.Descriptor instead.
 func (*EntityRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{23}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EntityRequest) GetDatabase() *DatabaseValue {
@@ -2157,7 +1871,7 @@ type EntityResponse struct {
 
 func (x *EntityResponse) Reset() {
 	*x = EntityResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[24]
+	mi := &file_annals_goclient_query_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +1883,7 @@ func (x *EntityResponse) String() string {
 func (*EntityResponse) ProtoMessage() {}
 
 func (x *EntityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[24]
+	mi := &file_annals_goclient_query_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +1896,7 @@ func (x *EntityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntityResponse.ProtoReflect.Descriptor instead.
 func (*EntityResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{24}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EntityResponse) GetIncarnation() []byte {
@@ -2223,7 +1937,7 @@ type DbStatsRequest struct {
 
 func (x *DbStatsRequest) Reset() {
 	*x = DbStatsRequest{}
-	mi := &file_annals_goclient_query_proto_msgTypes[25]
+	mi := &file_annals_goclient_query_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +1949,7 @@ func (x *DbStatsRequest) String() string {
 func (*DbStatsRequest) ProtoMessage() {}
 
 func (x *DbStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[25]
+	mi := &file_annals_goclient_query_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +1962,7 @@ func (x *DbStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DbStatsRequest.ProtoReflect.Descriptor instead.
 func (*DbStatsRequest) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{25}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DbStatsRequest) GetDatabase() *DatabaseValue {
@@ -2278,7 +1992,7 @@ type DbStatsResponse struct {
 
 func (x *DbStatsResponse) Reset() {
 	*x = DbStatsResponse{}
-	mi := &file_annals_goclient_query_proto_msgTypes[26]
+	mi := &file_annals_goclient_query_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2004,7 @@ func (x *DbStatsResponse) String() string {
 func (*DbStatsResponse) ProtoMessage() {}
 
 func (x *DbStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[26]
+	mi := &file_annals_goclient_query_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2017,7 @@ func (x *DbStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DbStatsResponse.ProtoReflect.Descriptor instead.
 func (*DbStatsResponse) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{26}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DbStatsResponse) GetIncarnation() []byte {
@@ -2354,7 +2068,7 @@ type AttributeStats struct {
 
 func (x *AttributeStats) Reset() {
 	*x = AttributeStats{}
-	mi := &file_annals_goclient_query_proto_msgTypes[27]
+	mi := &file_annals_goclient_query_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2080,7 @@ func (x *AttributeStats) String() string {
 func (*AttributeStats) ProtoMessage() {}
 
 func (x *AttributeStats) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_query_proto_msgTypes[27]
+	mi := &file_annals_goclient_query_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2093,7 @@ func (x *AttributeStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeStats.ProtoReflect.Descriptor instead.
 func (*AttributeStats) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_query_proto_rawDescGZIP(), []int{27}
+	return file_annals_goclient_query_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AttributeStats) GetIdent() string {
@@ -2465,18 +2179,7 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1d.annals.goclient.ResultHeaderH\x00R\x06header\x12.\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x16.annals.goclient.ChunkH\x00R\x05chunk\x12:\n" +
 	"\atrailer\x18\x03 \x01(\v2\x1e.annals.goclient.ResultTrailerH\x00R\atrailerB\t\n" +
-	"\amessage\"\xfe\x01\n" +
-	"\vNextRequest\x125\n" +
-	"\x05query\x18\x01 \x01(\v2\x1d.annals.goclient.QueryRequestH\x00R\x05query\x128\n" +
-	"\x06datoms\x18\x02 \x01(\v2\x1e.annals.goclient.DatomsRequestH\x00R\x06datoms\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1b.annals.goclient.LogRequestH\x00R\x03log\x12B\n" +
-	"\n" +
-	"index_pull\x18\x04 \x01(\v2!.annals.goclient.IndexPullRequestH\x00R\tindexPullB\t\n" +
-	"\arequest\"\xad\x01\n" +
-	"\fNextResponse\x125\n" +
-	"\x06header\x18\x01 \x01(\v2\x1d.annals.goclient.ResultHeaderR\x06header\x12,\n" +
-	"\x05chunk\x18\x02 \x01(\v2\x16.annals.goclient.ChunkR\x05chunk\x128\n" +
-	"\atrailer\x18\x03 \x01(\v2\x1e.annals.goclient.ResultTrailerR\atrailer\"_\n" +
+	"\amessage\"_\n" +
 	"\x0eExplainRequest\x123\n" +
 	"\x05query\x18\x01 \x01(\v2\x1d.annals.goclient.QueryRequestR\x05query\x12\x18\n" +
 	"\aanalyze\x18\x02 \x01(\bR\aanalyze\"t\n" +
@@ -2509,15 +2212,7 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12<\n" +
 	"\areports\x18\x03 \x03(\v2\".annals.goclient.TransactionReportR\areports\x12+\n" +
-	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\"h\n" +
-	"\vWithRequest\x12:\n" +
-	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x1d\n" +
-	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\x87\x01\n" +
-	"\fWithResponse\x12 \n" +
-	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
-	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12<\n" +
-	"\areports\x18\x03 \x03(\v2\".annals.goclient.TransactionReportR\areports\"\xcb\x02\n" +
+	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\"\xcb\x02\n" +
 	"\rDatomsRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x120\n" +
 	"\x05index\x18\x02 \x01(\x0e2\x1a.annals.goclient.IndexKindR\x05index\x12/\n" +
@@ -2602,16 +2297,14 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"\x12DATOMS_MODE_DATOMS\x10\x01\x12\x14\n" +
 	"\x10DATOMS_MODE_SEEK\x10\x02\x12\x15\n" +
 	"\x11DATOMS_MODE_RANGE\x10\x03\x12\x1c\n" +
-	"\x18DATOMS_MODE_REVERSE_SEEK\x10\x042\xe4\a\n" +
+	"\x18DATOMS_MODE_REVERSE_SEEK\x10\x042\xda\x06\n" +
 	"\fQueryService\x12H\n" +
 	"\x05Query\x12\x1d.annals.goclient.QueryRequest\x1a\x1e.annals.goclient.QueryResponse0\x01\x12R\n" +
 	"\tReadChunk\x12!.annals.goclient.ReadChunkRequest\x1a\".annals.goclient.ReadChunkResponse\x12E\n" +
-	"\x04Read\x12\x1c.annals.goclient.ReadRequest\x1a\x1d.annals.goclient.ReadResponse0\x01\x12C\n" +
-	"\x04Next\x12\x1c.annals.goclient.NextRequest\x1a\x1d.annals.goclient.NextResponse\x12L\n" +
+	"\x04Read\x12\x1c.annals.goclient.ReadRequest\x1a\x1d.annals.goclient.ReadResponse0\x01\x12L\n" +
 	"\aExplain\x12\x1f.annals.goclient.ExplainRequest\x1a .annals.goclient.ExplainResponse\x12C\n" +
 	"\x04Pull\x12\x1c.annals.goclient.PullRequest\x1a\x1d.annals.goclient.PullResponse\x12R\n" +
-	"\tSpeculate\x12!.annals.goclient.SpeculateRequest\x1a\".annals.goclient.SpeculateResponse\x12C\n" +
-	"\x04With\x12\x1c.annals.goclient.WithRequest\x1a\x1d.annals.goclient.WithResponse\x12K\n" +
+	"\tSpeculate\x12!.annals.goclient.SpeculateRequest\x1a\".annals.goclient.SpeculateResponse\x12K\n" +
 	"\x06Datoms\x12\x1e.annals.goclient.DatomsRequest\x1a\x1f.annals.goclient.DatomsResponse0\x01\x12B\n" +
 	"\x03Log\x12\x1b.annals.goclient.LogRequest\x1a\x1c.annals.goclient.LogResponse0\x01\x12T\n" +
 	"\tIndexPull\x12!.annals.goclient.IndexPullRequest\x1a\".annals.goclient.IndexPullResponse0\x01\x12I\n" +
@@ -2632,7 +2325,7 @@ func file_annals_goclient_query_proto_rawDescGZIP() []byte {
 }
 
 var file_annals_goclient_query_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_annals_goclient_query_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_annals_goclient_query_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_annals_goclient_query_proto_goTypes = []any{
 	(IndexKind)(0),            // 0: annals.goclient.IndexKind
 	(DatomsMode)(0),           // 1: annals.goclient.DatomsMode
@@ -2643,138 +2336,121 @@ var file_annals_goclient_query_proto_goTypes = []any{
 	(*ReadChunkResponse)(nil), // 6: annals.goclient.ReadChunkResponse
 	(*ReadRequest)(nil),       // 7: annals.goclient.ReadRequest
 	(*ReadResponse)(nil),      // 8: annals.goclient.ReadResponse
-	(*NextRequest)(nil),       // 9: annals.goclient.NextRequest
-	(*NextResponse)(nil),      // 10: annals.goclient.NextResponse
-	(*ExplainRequest)(nil),    // 11: annals.goclient.ExplainRequest
-	(*ExplainResponse)(nil),   // 12: annals.goclient.ExplainResponse
-	(*PullRequest)(nil),       // 13: annals.goclient.PullRequest
-	(*PullResponse)(nil),      // 14: annals.goclient.PullResponse
-	(*SpeculateRequest)(nil),  // 15: annals.goclient.SpeculateRequest
-	(*SpeculateResponse)(nil), // 16: annals.goclient.SpeculateResponse
-	(*WithRequest)(nil),       // 17: annals.goclient.WithRequest
-	(*WithResponse)(nil),      // 18: annals.goclient.WithResponse
-	(*DatomsRequest)(nil),     // 19: annals.goclient.DatomsRequest
-	(*DatomsResponse)(nil),    // 20: annals.goclient.DatomsResponse
-	(*LogRequest)(nil),        // 21: annals.goclient.LogRequest
-	(*LogResponse)(nil),       // 22: annals.goclient.LogResponse
-	(*IndexPullRequest)(nil),  // 23: annals.goclient.IndexPullRequest
-	(*IndexPullResponse)(nil), // 24: annals.goclient.IndexPullResponse
-	(*EntityRequest)(nil),     // 25: annals.goclient.EntityRequest
-	(*EntityResponse)(nil),    // 26: annals.goclient.EntityResponse
-	(*DbStatsRequest)(nil),    // 27: annals.goclient.DbStatsRequest
-	(*DbStatsResponse)(nil),   // 28: annals.goclient.DbStatsResponse
-	(*AttributeStats)(nil),    // 29: annals.goclient.AttributeStats
-	(*DatabaseValue)(nil),     // 30: annals.goclient.DatabaseValue
-	(*StreamOptions)(nil),     // 31: annals.goclient.StreamOptions
-	(*Value)(nil),             // 32: annals.goclient.Value
-	(*Chunk)(nil),             // 33: annals.goclient.Chunk
-	(*ResultHeader)(nil),      // 34: annals.goclient.ResultHeader
-	(*ResultTrailer)(nil),     // 35: annals.goclient.ResultTrailer
-	(*EntityRef)(nil),         // 36: annals.goclient.EntityRef
-	(*WarningDetail)(nil),     // 37: annals.goclient.WarningDetail
-	(*TransactionReport)(nil), // 38: annals.goclient.TransactionReport
-	(*TimePoint)(nil),         // 39: annals.goclient.TimePoint
+	(*ExplainRequest)(nil),    // 9: annals.goclient.ExplainRequest
+	(*ExplainResponse)(nil),   // 10: annals.goclient.ExplainResponse
+	(*PullRequest)(nil),       // 11: annals.goclient.PullRequest
+	(*PullResponse)(nil),      // 12: annals.goclient.PullResponse
+	(*SpeculateRequest)(nil),  // 13: annals.goclient.SpeculateRequest
+	(*SpeculateResponse)(nil), // 14: annals.goclient.SpeculateResponse
+	(*DatomsRequest)(nil),     // 15: annals.goclient.DatomsRequest
+	(*DatomsResponse)(nil),    // 16: annals.goclient.DatomsResponse
+	(*LogRequest)(nil),        // 17: annals.goclient.LogRequest
+	(*LogResponse)(nil),       // 18: annals.goclient.LogResponse
+	(*IndexPullRequest)(nil),  // 19: annals.goclient.IndexPullRequest
+	(*IndexPullResponse)(nil), // 20: annals.goclient.IndexPullResponse
+	(*EntityRequest)(nil),     // 21: annals.goclient.EntityRequest
+	(*EntityResponse)(nil),    // 22: annals.goclient.EntityResponse
+	(*DbStatsRequest)(nil),    // 23: annals.goclient.DbStatsRequest
+	(*DbStatsResponse)(nil),   // 24: annals.goclient.DbStatsResponse
+	(*AttributeStats)(nil),    // 25: annals.goclient.AttributeStats
+	(*DatabaseValue)(nil),     // 26: annals.goclient.DatabaseValue
+	(*StreamOptions)(nil),     // 27: annals.goclient.StreamOptions
+	(*Value)(nil),             // 28: annals.goclient.Value
+	(*Chunk)(nil),             // 29: annals.goclient.Chunk
+	(*ResultHeader)(nil),      // 30: annals.goclient.ResultHeader
+	(*ResultTrailer)(nil),     // 31: annals.goclient.ResultTrailer
+	(*EntityRef)(nil),         // 32: annals.goclient.EntityRef
+	(*WarningDetail)(nil),     // 33: annals.goclient.WarningDetail
+	(*TransactionReport)(nil), // 34: annals.goclient.TransactionReport
+	(*TimePoint)(nil),         // 35: annals.goclient.TimePoint
 }
 var file_annals_goclient_query_proto_depIdxs = []int32{
-	30, // 0: annals.goclient.QueryRequest.database:type_name -> annals.goclient.DatabaseValue
-	31, // 1: annals.goclient.QueryRequest.options:type_name -> annals.goclient.StreamOptions
+	26, // 0: annals.goclient.QueryRequest.database:type_name -> annals.goclient.DatabaseValue
+	27, // 1: annals.goclient.QueryRequest.options:type_name -> annals.goclient.StreamOptions
 	3,  // 2: annals.goclient.QueryRequest.inputs:type_name -> annals.goclient.QueryInput
-	32, // 3: annals.goclient.QueryInput.value:type_name -> annals.goclient.Value
-	30, // 4: annals.goclient.QueryInput.database:type_name -> annals.goclient.DatabaseValue
-	33, // 5: annals.goclient.QueryInput.rows:type_name -> annals.goclient.Chunk
-	34, // 6: annals.goclient.QueryResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 7: annals.goclient.QueryResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 8: annals.goclient.QueryResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	28, // 3: annals.goclient.QueryInput.value:type_name -> annals.goclient.Value
+	26, // 4: annals.goclient.QueryInput.database:type_name -> annals.goclient.DatabaseValue
+	29, // 5: annals.goclient.QueryInput.rows:type_name -> annals.goclient.Chunk
+	30, // 6: annals.goclient.QueryResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 7: annals.goclient.QueryResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 8: annals.goclient.QueryResponse.trailer:type_name -> annals.goclient.ResultTrailer
 	2,  // 9: annals.goclient.ReadChunkRequest.query:type_name -> annals.goclient.QueryRequest
-	19, // 10: annals.goclient.ReadChunkRequest.datoms:type_name -> annals.goclient.DatomsRequest
-	21, // 11: annals.goclient.ReadChunkRequest.log:type_name -> annals.goclient.LogRequest
-	23, // 12: annals.goclient.ReadChunkRequest.index_pull:type_name -> annals.goclient.IndexPullRequest
-	34, // 13: annals.goclient.ReadChunkResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 14: annals.goclient.ReadChunkResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 15: annals.goclient.ReadChunkResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	15, // 10: annals.goclient.ReadChunkRequest.datoms:type_name -> annals.goclient.DatomsRequest
+	17, // 11: annals.goclient.ReadChunkRequest.log:type_name -> annals.goclient.LogRequest
+	19, // 12: annals.goclient.ReadChunkRequest.index_pull:type_name -> annals.goclient.IndexPullRequest
+	30, // 13: annals.goclient.ReadChunkResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 14: annals.goclient.ReadChunkResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 15: annals.goclient.ReadChunkResponse.trailer:type_name -> annals.goclient.ResultTrailer
 	2,  // 16: annals.goclient.ReadRequest.query:type_name -> annals.goclient.QueryRequest
-	19, // 17: annals.goclient.ReadRequest.datoms:type_name -> annals.goclient.DatomsRequest
-	21, // 18: annals.goclient.ReadRequest.log:type_name -> annals.goclient.LogRequest
-	23, // 19: annals.goclient.ReadRequest.index_pull:type_name -> annals.goclient.IndexPullRequest
-	34, // 20: annals.goclient.ReadResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 21: annals.goclient.ReadResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 22: annals.goclient.ReadResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	2,  // 23: annals.goclient.NextRequest.query:type_name -> annals.goclient.QueryRequest
-	19, // 24: annals.goclient.NextRequest.datoms:type_name -> annals.goclient.DatomsRequest
-	21, // 25: annals.goclient.NextRequest.log:type_name -> annals.goclient.LogRequest
-	23, // 26: annals.goclient.NextRequest.index_pull:type_name -> annals.goclient.IndexPullRequest
-	34, // 27: annals.goclient.NextResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 28: annals.goclient.NextResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 29: annals.goclient.NextResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	2,  // 30: annals.goclient.ExplainRequest.query:type_name -> annals.goclient.QueryRequest
-	30, // 31: annals.goclient.PullRequest.database:type_name -> annals.goclient.DatabaseValue
-	36, // 32: annals.goclient.PullRequest.entity_refs:type_name -> annals.goclient.EntityRef
-	32, // 33: annals.goclient.PullResponse.values:type_name -> annals.goclient.Value
-	37, // 34: annals.goclient.PullResponse.warnings:type_name -> annals.goclient.WarningDetail
-	30, // 35: annals.goclient.SpeculateRequest.database:type_name -> annals.goclient.DatabaseValue
-	38, // 36: annals.goclient.SpeculateResponse.reports:type_name -> annals.goclient.TransactionReport
-	30, // 37: annals.goclient.WithRequest.database:type_name -> annals.goclient.DatabaseValue
-	38, // 38: annals.goclient.WithResponse.reports:type_name -> annals.goclient.TransactionReport
-	30, // 39: annals.goclient.DatomsRequest.database:type_name -> annals.goclient.DatabaseValue
-	0,  // 40: annals.goclient.DatomsRequest.index:type_name -> annals.goclient.IndexKind
-	1,  // 41: annals.goclient.DatomsRequest.mode:type_name -> annals.goclient.DatomsMode
-	31, // 42: annals.goclient.DatomsRequest.options:type_name -> annals.goclient.StreamOptions
-	32, // 43: annals.goclient.DatomsRequest.component_values:type_name -> annals.goclient.Value
-	34, // 44: annals.goclient.DatomsResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 45: annals.goclient.DatomsResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 46: annals.goclient.DatomsResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	30, // 47: annals.goclient.LogRequest.database:type_name -> annals.goclient.DatabaseValue
-	39, // 48: annals.goclient.LogRequest.from:type_name -> annals.goclient.TimePoint
-	39, // 49: annals.goclient.LogRequest.to:type_name -> annals.goclient.TimePoint
-	31, // 50: annals.goclient.LogRequest.options:type_name -> annals.goclient.StreamOptions
-	39, // 51: annals.goclient.LogRequest.start:type_name -> annals.goclient.TimePoint
-	39, // 52: annals.goclient.LogRequest.end:type_name -> annals.goclient.TimePoint
-	34, // 53: annals.goclient.LogResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 54: annals.goclient.LogResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 55: annals.goclient.LogResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	30, // 56: annals.goclient.IndexPullRequest.database:type_name -> annals.goclient.DatabaseValue
-	0,  // 57: annals.goclient.IndexPullRequest.index:type_name -> annals.goclient.IndexKind
-	31, // 58: annals.goclient.IndexPullRequest.options:type_name -> annals.goclient.StreamOptions
-	32, // 59: annals.goclient.IndexPullRequest.start_values:type_name -> annals.goclient.Value
-	34, // 60: annals.goclient.IndexPullResponse.header:type_name -> annals.goclient.ResultHeader
-	33, // 61: annals.goclient.IndexPullResponse.chunk:type_name -> annals.goclient.Chunk
-	35, // 62: annals.goclient.IndexPullResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	30, // 63: annals.goclient.EntityRequest.database:type_name -> annals.goclient.DatabaseValue
-	36, // 64: annals.goclient.EntityRequest.entity_refs:type_name -> annals.goclient.EntityRef
-	32, // 65: annals.goclient.EntityResponse.values:type_name -> annals.goclient.Value
-	30, // 66: annals.goclient.DbStatsRequest.database:type_name -> annals.goclient.DatabaseValue
-	29, // 67: annals.goclient.DbStatsResponse.attributes:type_name -> annals.goclient.AttributeStats
-	2,  // 68: annals.goclient.QueryService.Query:input_type -> annals.goclient.QueryRequest
-	5,  // 69: annals.goclient.QueryService.ReadChunk:input_type -> annals.goclient.ReadChunkRequest
-	7,  // 70: annals.goclient.QueryService.Read:input_type -> annals.goclient.ReadRequest
-	9,  // 71: annals.goclient.QueryService.Next:input_type -> annals.goclient.NextRequest
-	11, // 72: annals.goclient.QueryService.Explain:input_type -> annals.goclient.ExplainRequest
-	13, // 73: annals.goclient.QueryService.Pull:input_type -> annals.goclient.PullRequest
-	15, // 74: annals.goclient.QueryService.Speculate:input_type -> annals.goclient.SpeculateRequest
-	17, // 75: annals.goclient.QueryService.With:input_type -> annals.goclient.WithRequest
-	19, // 76: annals.goclient.QueryService.Datoms:input_type -> annals.goclient.DatomsRequest
-	21, // 77: annals.goclient.QueryService.Log:input_type -> annals.goclient.LogRequest
-	23, // 78: annals.goclient.QueryService.IndexPull:input_type -> annals.goclient.IndexPullRequest
-	25, // 79: annals.goclient.QueryService.Entity:input_type -> annals.goclient.EntityRequest
-	27, // 80: annals.goclient.QueryService.DbStats:input_type -> annals.goclient.DbStatsRequest
-	4,  // 81: annals.goclient.QueryService.Query:output_type -> annals.goclient.QueryResponse
-	6,  // 82: annals.goclient.QueryService.ReadChunk:output_type -> annals.goclient.ReadChunkResponse
-	8,  // 83: annals.goclient.QueryService.Read:output_type -> annals.goclient.ReadResponse
-	10, // 84: annals.goclient.QueryService.Next:output_type -> annals.goclient.NextResponse
-	12, // 85: annals.goclient.QueryService.Explain:output_type -> annals.goclient.ExplainResponse
-	14, // 86: annals.goclient.QueryService.Pull:output_type -> annals.goclient.PullResponse
-	16, // 87: annals.goclient.QueryService.Speculate:output_type -> annals.goclient.SpeculateResponse
-	18, // 88: annals.goclient.QueryService.With:output_type -> annals.goclient.WithResponse
-	20, // 89: annals.goclient.QueryService.Datoms:output_type -> annals.goclient.DatomsResponse
-	22, // 90: annals.goclient.QueryService.Log:output_type -> annals.goclient.LogResponse
-	24, // 91: annals.goclient.QueryService.IndexPull:output_type -> annals.goclient.IndexPullResponse
-	26, // 92: annals.goclient.QueryService.Entity:output_type -> annals.goclient.EntityResponse
-	28, // 93: annals.goclient.QueryService.DbStats:output_type -> annals.goclient.DbStatsResponse
-	81, // [81:94] is the sub-list for method output_type
-	68, // [68:81] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	15, // 17: annals.goclient.ReadRequest.datoms:type_name -> annals.goclient.DatomsRequest
+	17, // 18: annals.goclient.ReadRequest.log:type_name -> annals.goclient.LogRequest
+	19, // 19: annals.goclient.ReadRequest.index_pull:type_name -> annals.goclient.IndexPullRequest
+	30, // 20: annals.goclient.ReadResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 21: annals.goclient.ReadResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 22: annals.goclient.ReadResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	2,  // 23: annals.goclient.ExplainRequest.query:type_name -> annals.goclient.QueryRequest
+	26, // 24: annals.goclient.PullRequest.database:type_name -> annals.goclient.DatabaseValue
+	32, // 25: annals.goclient.PullRequest.entity_refs:type_name -> annals.goclient.EntityRef
+	28, // 26: annals.goclient.PullResponse.values:type_name -> annals.goclient.Value
+	33, // 27: annals.goclient.PullResponse.warnings:type_name -> annals.goclient.WarningDetail
+	26, // 28: annals.goclient.SpeculateRequest.database:type_name -> annals.goclient.DatabaseValue
+	34, // 29: annals.goclient.SpeculateResponse.reports:type_name -> annals.goclient.TransactionReport
+	26, // 30: annals.goclient.DatomsRequest.database:type_name -> annals.goclient.DatabaseValue
+	0,  // 31: annals.goclient.DatomsRequest.index:type_name -> annals.goclient.IndexKind
+	1,  // 32: annals.goclient.DatomsRequest.mode:type_name -> annals.goclient.DatomsMode
+	27, // 33: annals.goclient.DatomsRequest.options:type_name -> annals.goclient.StreamOptions
+	28, // 34: annals.goclient.DatomsRequest.component_values:type_name -> annals.goclient.Value
+	30, // 35: annals.goclient.DatomsResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 36: annals.goclient.DatomsResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 37: annals.goclient.DatomsResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	26, // 38: annals.goclient.LogRequest.database:type_name -> annals.goclient.DatabaseValue
+	35, // 39: annals.goclient.LogRequest.from:type_name -> annals.goclient.TimePoint
+	35, // 40: annals.goclient.LogRequest.to:type_name -> annals.goclient.TimePoint
+	27, // 41: annals.goclient.LogRequest.options:type_name -> annals.goclient.StreamOptions
+	35, // 42: annals.goclient.LogRequest.start:type_name -> annals.goclient.TimePoint
+	35, // 43: annals.goclient.LogRequest.end:type_name -> annals.goclient.TimePoint
+	30, // 44: annals.goclient.LogResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 45: annals.goclient.LogResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 46: annals.goclient.LogResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	26, // 47: annals.goclient.IndexPullRequest.database:type_name -> annals.goclient.DatabaseValue
+	0,  // 48: annals.goclient.IndexPullRequest.index:type_name -> annals.goclient.IndexKind
+	27, // 49: annals.goclient.IndexPullRequest.options:type_name -> annals.goclient.StreamOptions
+	28, // 50: annals.goclient.IndexPullRequest.start_values:type_name -> annals.goclient.Value
+	30, // 51: annals.goclient.IndexPullResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 52: annals.goclient.IndexPullResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 53: annals.goclient.IndexPullResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	26, // 54: annals.goclient.EntityRequest.database:type_name -> annals.goclient.DatabaseValue
+	32, // 55: annals.goclient.EntityRequest.entity_refs:type_name -> annals.goclient.EntityRef
+	28, // 56: annals.goclient.EntityResponse.values:type_name -> annals.goclient.Value
+	26, // 57: annals.goclient.DbStatsRequest.database:type_name -> annals.goclient.DatabaseValue
+	25, // 58: annals.goclient.DbStatsResponse.attributes:type_name -> annals.goclient.AttributeStats
+	2,  // 59: annals.goclient.QueryService.Query:input_type -> annals.goclient.QueryRequest
+	5,  // 60: annals.goclient.QueryService.ReadChunk:input_type -> annals.goclient.ReadChunkRequest
+	7,  // 61: annals.goclient.QueryService.Read:input_type -> annals.goclient.ReadRequest
+	9,  // 62: annals.goclient.QueryService.Explain:input_type -> annals.goclient.ExplainRequest
+	11, // 63: annals.goclient.QueryService.Pull:input_type -> annals.goclient.PullRequest
+	13, // 64: annals.goclient.QueryService.Speculate:input_type -> annals.goclient.SpeculateRequest
+	15, // 65: annals.goclient.QueryService.Datoms:input_type -> annals.goclient.DatomsRequest
+	17, // 66: annals.goclient.QueryService.Log:input_type -> annals.goclient.LogRequest
+	19, // 67: annals.goclient.QueryService.IndexPull:input_type -> annals.goclient.IndexPullRequest
+	21, // 68: annals.goclient.QueryService.Entity:input_type -> annals.goclient.EntityRequest
+	23, // 69: annals.goclient.QueryService.DbStats:input_type -> annals.goclient.DbStatsRequest
+	4,  // 70: annals.goclient.QueryService.Query:output_type -> annals.goclient.QueryResponse
+	6,  // 71: annals.goclient.QueryService.ReadChunk:output_type -> annals.goclient.ReadChunkResponse
+	8,  // 72: annals.goclient.QueryService.Read:output_type -> annals.goclient.ReadResponse
+	10, // 73: annals.goclient.QueryService.Explain:output_type -> annals.goclient.ExplainResponse
+	12, // 74: annals.goclient.QueryService.Pull:output_type -> annals.goclient.PullResponse
+	14, // 75: annals.goclient.QueryService.Speculate:output_type -> annals.goclient.SpeculateResponse
+	16, // 76: annals.goclient.QueryService.Datoms:output_type -> annals.goclient.DatomsResponse
+	18, // 77: annals.goclient.QueryService.Log:output_type -> annals.goclient.LogResponse
+	20, // 78: annals.goclient.QueryService.IndexPull:output_type -> annals.goclient.IndexPullResponse
+	22, // 79: annals.goclient.QueryService.Entity:output_type -> annals.goclient.EntityResponse
+	24, // 80: annals.goclient.QueryService.DbStats:output_type -> annals.goclient.DbStatsResponse
+	70, // [70:81] is the sub-list for method output_type
+	59, // [59:70] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_query_proto_init() }
@@ -2813,23 +2489,17 @@ func file_annals_goclient_query_proto_init() {
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Trailer)(nil),
 	}
-	file_annals_goclient_query_proto_msgTypes[7].OneofWrappers = []any{
-		(*NextRequest_Query)(nil),
-		(*NextRequest_Datoms)(nil),
-		(*NextRequest_Log)(nil),
-		(*NextRequest_IndexPull)(nil),
-	}
-	file_annals_goclient_query_proto_msgTypes[18].OneofWrappers = []any{
+	file_annals_goclient_query_proto_msgTypes[14].OneofWrappers = []any{
 		(*DatomsResponse_Header)(nil),
 		(*DatomsResponse_Chunk)(nil),
 		(*DatomsResponse_Trailer)(nil),
 	}
-	file_annals_goclient_query_proto_msgTypes[20].OneofWrappers = []any{
+	file_annals_goclient_query_proto_msgTypes[16].OneofWrappers = []any{
 		(*LogResponse_Header)(nil),
 		(*LogResponse_Chunk)(nil),
 		(*LogResponse_Trailer)(nil),
 	}
-	file_annals_goclient_query_proto_msgTypes[22].OneofWrappers = []any{
+	file_annals_goclient_query_proto_msgTypes[18].OneofWrappers = []any{
 		(*IndexPullResponse_Header)(nil),
 		(*IndexPullResponse_Chunk)(nil),
 		(*IndexPullResponse_Trailer)(nil),
@@ -2840,7 +2510,7 @@ func file_annals_goclient_query_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_annals_goclient_query_proto_rawDesc), len(file_annals_goclient_query_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -386,7 +386,7 @@ def _is_loopback(endpoint: str) -> bool:
 
 def _requested_delay(error: AnnalsError) -> float:
     """Returns the seconds that the server wants to be left alone. 0.3.0 also spells the detail with hyphens."""
-    millis = error.details.get("retry_after_ms") or error.details.get("retry-after-ms", "")
+    millis = error.details.get("retry_after_ms", "")
     return float(millis) / 1000 if millis.isdecimal() else 0
 
 

@@ -42,7 +42,7 @@ pub(crate) struct FactEvent {
 }
 
 /// The events of one fact.
-pub(crate) type FactHistory = SmallVec<[FactEvent; 4]>;
+pub(crate) type FactHistory = SmallVec<FactEvent, 4>;
 
 impl Window {
     pub(crate) fn shows(&self, t: u64) -> bool {

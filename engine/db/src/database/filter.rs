@@ -183,8 +183,8 @@ impl Db {
         &self,
         e: EntityId,
         a: AttrId,
-        values: SmallVec<[(Value, T); 1]>,
-    ) -> Result<SmallVec<[(Value, T); 1]>> {
+        values: SmallVec<(Value, T), 1>,
+    ) -> Result<SmallVec<(Value, T), 1>> {
         if values.is_empty() {
             return Ok(values);
         }

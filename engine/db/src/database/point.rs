@@ -26,13 +26,13 @@ impl Db {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<[(Value, T); 1]>> {
+    pub fn values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<(Value, T), 1>> {
         self.record_entity(e, a);
         let values = self.held_values(e, a)?;
         if self.hides() { self.shown_values(e, a, values) } else { Ok(values) }
     }
 
-    pub(super) fn held_values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<[(Value, T); 1]>> {
+    pub(super) fn held_values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<(Value, T), 1>> {
         let window = Window { history: false, ..self.sources.window_of(Some(a)) };
         let mut values = SmallVec::new();
         if let Some((column, t)) = self.table_place(e, a) {
@@ -43,7 +43,7 @@ impl Db {
             values.push(newest);
             return Ok(values);
         }
-        let mut found: SmallVec<[(Value, FactEvent); 4]> = SmallVec::new();
+        let mut found: SmallVec<(Value, FactEvent), 4> = SmallVec::new();
         let seek = SeekKey { e: Some(e.0), a: Some(a.0), v: None };
         self.visit_novelty(Index::Aevt, &window, &seek, |row, mark| found.push((row.value(), mark)));
         let is_new =
@@ -167,7 +167,7 @@ impl Db {
         if self.base().is_some() {
             let key = Key { e: Some(e), a: Some(a), v: Some(v.to_value()) };
             let range = Range::prefix(Index::Eavt, key);
-            self.sources.visit_trees(&window, &range, |_, marks| found.extend_from_slice(marks))?;
+            self.sources.visit_trees(&window, &range, |_, marks| found.extend(marks))?;
         }
         Ok(net(&window, found))
     }
@@ -239,7 +239,7 @@ impl Db {
     ) -> Result<Vec<(AttrId, EntityId, T)>> {
         let refs =
             self.schema().attributes().filter(|attribute| attribute.is_ref() && is_wanted(attribute.id));
-        let mut attrs: SmallVec<[AttrId; 16]> = refs.map(|attribute| attribute.id).collect();
+        let mut attrs: SmallVec<AttrId, 16> = refs.map(|attribute| attribute.id).collect();
         attrs.compact().sort_unstable();
         let through = |&a: &AttrId| {
             let mut found = Vec::new();
@@ -277,10 +277,10 @@ impl Db {
     }
 
     /// The entities that have the value, ascending, with the t of the datom. `a` must be complete in AVET.
-    fn entities_with(&self, a: AttrId, v: &ValueRef<'_>) -> Result<SmallVec<[(EntityId, T); 2]>> {
+    fn entities_with(&self, a: AttrId, v: &ValueRef<'_>) -> Result<SmallVec<(EntityId, T), 2>> {
         let window = self.sources.netting_window();
         let seek = SeekKey { e: None, a: Some(a.0), v: Some(*v) };
-        let mut found: SmallVec<[(EntityId, FactEvent); 4]> = SmallVec::new();
+        let mut found: SmallVec<(EntityId, FactEvent), 4> = SmallVec::new();
         self.visit_novelty(Index::Avet, &window, &seek, |row, mark| found.push((row.e(), mark)));
         if self.base().is_some() {
             let range = Range::attr_value(a, v.to_value());

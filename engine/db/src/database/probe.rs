@@ -304,7 +304,7 @@ impl Db {
         window: &Window,
         keys: usize,
         ahead: &'a LookupAhead<'a>,
-    ) -> SmallVec<[ProbeSource<'a>; 6]> {
+    ) -> SmallVec<ProbeSource<'a>, 6> {
         let mut sources = SmallVec::new();
         for held in &self.sources.layers {
             let Some(span) = LayerWindow::of(window, held) else { continue };
@@ -345,7 +345,7 @@ fn probe_key(
     key: &LookupKey<'_>,
     mut found: impl FnMut(u64, ValueRef<'_>, u64),
 ) -> Result<()> {
-    let mut hits: SmallVec<[(usize, usize); 6]> = SmallVec::new();
+    let mut hits: SmallVec<(usize, usize), 6> = SmallVec::new();
     for (i, source) in sources.iter_mut().enumerate() {
         let rows = source.seek(key)?;
         if rows > 0 {
@@ -361,7 +361,7 @@ fn probe_key(
         (0..rows).for_each(|row| sources[i].show(row, &mut found));
         return Ok(());
     }
-    let mut events: SmallVec<[(TreeRow<'_>, FactEvent); 8]> = SmallVec::new();
+    let mut events: SmallVec<(TreeRow<'_>, FactEvent), 8> = SmallVec::new();
     for (i, rows) in hits {
         sources[i].marks(rows, &mut events);
     }

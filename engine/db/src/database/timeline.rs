@@ -239,7 +239,7 @@ impl Db {
         Ok(at)
     }
 
-    fn layers_at(&self, t: T) -> SmallVec<[LayerView; 2]> {
+    fn layers_at(&self, t: T) -> SmallVec<LayerView, 2> {
         let mut layers = self.sources.layers.clone();
         // The bootstrap and committed layers are kept even if none of their events are visible.
         while layers.len() > 2 && layers[layers.len() - 1].layer.t_offset >= t.0 {

@@ -11,6 +11,7 @@ use crate::Result;
 use crate::datoms::decimal::Decimal;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::{Value, ValueRef, ValueType};
+use crate::varint::{put_varint, take_varint};
 
 /// Tuples cannot be nested, so values have at most two levels.
 const MAX_VALUE_DEPTH: u32 = 2;
@@ -84,23 +85,12 @@ impl<'a> Reader<'a> {
         Ok(u128::from_le_bytes(self.array()?))
     }
 
-    /// Reads a varint: seven bits per byte, least significant first, at most ten bytes.
     #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let Some(&byte) = self.buf.get(self.at) else { return Err(damaged("unexpected end of data")) };
-            self.at += 1;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                break;
-            }
-            value |= bits << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(damaged("varint is too long"))
+        let mut rest = self.buf.get(self.at..).unwrap_or_default();
+        let value = take_varint(&mut rest).ok_or_else(|| damaged("a varint is truncated or too long"))?;
+        self.at = self.buf.len() - rest.len();
+        Ok(value)
     }
 
     /// A varint of a signed number: 0, -1, 1, -2, …
@@ -230,15 +220,6 @@ impl<'a> Reader<'a> {
 #[cold]
 fn padded(bytes: &[u8]) -> [u8; 8] {
     std::array::from_fn(|i| bytes.get(i).copied().unwrap_or(0))
-}
-
-#[inline]
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 #[inline]

@@ -225,7 +225,7 @@ pub(crate) fn list_matches(
     numbers: &mut Vec<u32>,
     rows: &mut Vec<u32>,
 ) -> Option<Range<u32>> {
-    let ranges: SmallVec<[Range<u32>; 16]> = ranges.collect();
+    let ranges: SmallVec<Range<u32>, 16> = ranges.collect();
     let count = ranges.iter().map(|range| (range.end - range.start) as usize).sum();
     expand(&ranges, count, numbers, |key, _| first + key);
     if ranges.windows(2).all(|pair| pair[0].end == pair[1].start) {

@@ -36,7 +36,7 @@ impl Default for Tuning {
 const LEVELS: usize = 4;
 
 /// Runs from newest to oldest.
-type Runs = SmallVec<[Arc<SortedRun>; LEVELS + 1]>;
+type Runs = SmallVec<Arc<SortedRun>, { LEVELS + 1 }>;
 
 /// An immutable snapshot of the runs, for readers.
 #[derive(Debug, Default)]

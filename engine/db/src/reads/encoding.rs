@@ -21,9 +21,10 @@ use rustc_hash::FxHasher;
 
 use super::{ReadSet, Recorder, Region};
 use crate::Result;
-use crate::datoms::codec::{Reader, put_value, put_varint};
+use crate::datoms::codec::{Reader, put_value};
 use crate::datoms::id::AttrId;
 use crate::datoms::value::Value;
+use crate::varint::put_varint;
 
 /// The maximum size of the fields before the attributes.
 const HEADER_BYTES: usize = 12;

@@ -40,7 +40,7 @@ pub(crate) struct EventScan<'a> {
     range: Range,
     window: Window,
     /// the unread parts of `range`; the last is read next
-    parts: SmallVec<[Part<'a>; 6]>,
+    parts: SmallVec<Part<'a>, 6>,
 }
 
 /// The rows of a range in one source. The intervals of a tree that began by `older` are asserted in another one.
@@ -202,7 +202,7 @@ impl<'a> EventScan<'a> {
                     kind != Some(part.run.is_retraction(*row))
                         && (part.clear || part.span.shows(part.event(*row)))
                 };
-                let chosen: SmallVec<[u32; 16]> =
+                let chosen: SmallVec<u32, 16> =
                     piece.filter(is_chosen).map(|row| part.run.positions[row]).collect();
                 fill::fill(batch, self.columns, part.layer.events(), part.layer.t_offset, &chosen);
             }

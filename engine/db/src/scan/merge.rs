@@ -23,8 +23,8 @@ pub(crate) struct Merge {
     window: Window,
     cursors: Vec<Cursor>,
     /// the sources that have rows left, sorted by head; any others have yet to be loaded and inserted
-    order: SmallVec<[usize; 8]>,
-    unplaced: SmallVec<[usize; 8]>,
+    order: SmallVec<usize, 8>,
+    unplaced: SmallVec<usize, 8>,
 }
 
 impl Merge {
@@ -88,7 +88,7 @@ impl Merge {
     /// Resolves and emits the fact at the head of the first `ties` sources, and advances past it.
     fn fact(&mut self, ties: usize, columns: Columns, batch: &mut PackedBatch) {
         let mut marks = FactHistory::new();
-        let mut passed: SmallVec<[usize; 8]> = SmallVec::new();
+        let mut passed: SmallVec<usize, 8> = SmallVec::new();
         passed.extend(self.order[..ties].iter().map(|&at| self.cursors[at].peek_fact(&mut marks)));
         self.window.net(&mut marks);
         let head = self.cursors[self.order[0]].head().expect("a placed source has a head");

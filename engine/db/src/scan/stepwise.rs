@@ -8,7 +8,7 @@ mod cuts;
 
 use std::ops::Bound;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::tree::ScanHints;
 use super::{RangePart, ViewScan, avet_parts};
@@ -36,7 +36,7 @@ pub(crate) struct StepwiseScan<'a> {
     /// for each tree; the scan of a piece reads ahead only within that piece
     ahead: Vec<ReadAhead>,
     /// the unread parts of the range; the last is read next
-    parts: SmallVec<[RangePart; 1]>,
+    parts: SmallVec<RangePart, 1>,
     /// the number of rows that each source may contribute to the next piece
     piece_rows: usize,
     /// forward: the piece being read
@@ -55,7 +55,7 @@ impl<'a> StepwiseScan<'a> {
     ) -> StepwiseScan<'a> {
         let mut parts = match range.index {
             Index::Avet => avet_parts(sources, range),
-            _ => smallvec![RangePart::Merge(range.clone())],
+            _ => SmallVec::from([RangePart::Merge(range.clone())]),
         };
         if direction == Direction::Forward {
             parts.reverse();

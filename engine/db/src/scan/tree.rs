@@ -53,7 +53,7 @@ pub(crate) struct TreeCursor {
     leaves: Rows<usize>,
     ahead: ReadAhead,
     /// the loaded rows of the range, head first; no part is empty
-    parts: SmallVec<[LeafRows; 1]>,
+    parts: SmallVec<LeafRows, 1>,
 }
 
 struct LeafRows {
@@ -248,7 +248,7 @@ pub(crate) fn push_marks(leaf: &Leaf, i: usize, window: &Window, marks: &mut Fac
 /// Emits those of `rows` that are visible without regard to other rows of their facts.
 fn emit_shown(leaf: &Leaf, rows: Rows<usize>, window: &Window, columns: Columns, batch: &mut PackedBatch) {
     if rows.len() <= FEW_ROWS {
-        let shown: SmallVec<[u32; FEW_ROWS]> =
+        let shown: SmallVec<u32, FEW_ROWS> =
             rows.filter(|row| leaf.is_shown(*row, window)).map(|row| row as u32).collect();
         return leaf.select_into(&Selection::list(&shown), columns, batch);
     }

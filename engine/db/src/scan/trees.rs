@@ -52,7 +52,7 @@ impl<'a> TreeRow<'a> {
 
 impl Sources {
     /// The trees of `index` that may have rows visible in `window`.
-    pub(crate) fn trees(&self, index: Index, window: &Window) -> SmallVec<[(&Tree, TreeRole); 3]> {
+    pub(crate) fn trees(&self, index: Index, window: &Window) -> SmallVec<(&Tree, TreeRole), 3> {
         let mut trees = SmallVec::new();
         let Some(base) = self.base().filter(|base| window.lo <= base.t().0) else { return trees };
         let reads_past = window.history || window.careful || window.hi < base.t().0;
@@ -70,7 +70,7 @@ impl Sources {
 
     /// As [`Sources::trees`], each with the last t at which a live fact of an older level was added. An interval that
     /// began by then is also live in such a level.
-    pub(crate) fn trees_with_older(&self, index: Index, window: &Window) -> SmallVec<[(&Tree, T); 3]> {
+    pub(crate) fn trees_with_older(&self, index: Index, window: &Window) -> SmallVec<(&Tree, T), 3> {
         let (mut trees, mut older) = (SmallVec::new(), T(0));
         for (tree, role) in self.trees(index, window).into_iter().rev() {
             trees.push((tree, older));
@@ -90,7 +90,7 @@ impl Sources {
         mut visit: impl FnMut(TreeRow<'_>, &FactHistory),
     ) -> Result<()> {
         let in_aevt = OnceCell::new();
-        let mut parts: SmallVec<[RangeInTree<'_>; 3]> = SmallVec::new();
+        let mut parts: SmallVec<RangeInTree<'_>, 3> = SmallVec::new();
         for (tree, older) in self.trees_with_older(range.index, window) {
             let own = RangeInTree { tree, range, leaves: tree.leaf_range(range), older };
             parts.push(self.substitute(&own, &in_aevt).unwrap_or(own));

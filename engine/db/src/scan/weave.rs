@@ -117,7 +117,7 @@ impl Weave {
             strand.at = end;
             return chosen;
         }
-        let mut order: SmallVec<[usize; 8]> = (0..self.strands.len()).collect();
+        let mut order: SmallVec<usize, 8> = (0..self.strands.len()).collect();
         order.compact().sort_by(|x, y| self.order.cmp(self.strands[*x].head(), self.strands[*y].head()));
         let mut left = room;
         while left > 0 {

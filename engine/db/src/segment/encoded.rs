@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use crate::Result;
 use crate::datoms::codec::Reader;
 use crate::datoms::value::{Value, ValueType};
+use crate::varint::take_varint;
 
 /// Rows that are decoded together.
 const GROUP_ROWS: usize = 8;
@@ -98,7 +99,7 @@ impl<'a> Scanner<'a> {
             return self.scalar(tag);
         }
         self.heap_bytes += ALLOCATION_BYTES;
-        for _ in 0..self.varint()? {
+        for _ in 0..take_varint(&mut self.rest)? {
             self.heap_bytes += size_of::<Option<Value>>();
             if let tag @ 1.. = self.take(1)?[0] {
                 self.scalar(tag)?;
@@ -110,13 +111,13 @@ impl<'a> Scanner<'a> {
     #[inline(always)]
     fn scalar(&mut self, tag: u8) -> Option<()> {
         match ValueType::from_tag(tag)? {
-            ValueType::Long | ValueType::Ref | ValueType::Instant => self.varint().map(drop),
+            ValueType::Long | ValueType::Ref | ValueType::Instant => take_varint(&mut self.rest).map(drop),
             ValueType::Boolean => self.take(1).map(drop),
             ValueType::Float => self.take(4).map(drop),
             ValueType::Double => self.take(8).map(drop),
             ValueType::Uuid => self.take(16).map(drop),
             ValueType::BigInt => self.blob(NUMBER_BYTES).map(drop),
-            ValueType::BigDec => self.varint().and_then(|_| self.blob(NUMBER_BYTES)).map(drop),
+            ValueType::BigDec => take_varint(&mut self.rest).and_then(|_| self.blob(NUMBER_BYTES)).map(drop),
             ValueType::Bytes => self.blob(0).map(drop),
             ValueType::Keyword | ValueType::Symbol | ValueType::String | ValueType::Uri => {
                 self.blob(0).filter(|text| text.is_ascii() || str::from_utf8(text).is_ok()).map(drop)
@@ -127,21 +128,8 @@ impl<'a> Scanner<'a> {
 
     #[inline(always)]
     fn blob(&mut self, overhead: usize) -> Option<&'a [u8]> {
-        let len = self.varint()?.try_into().ok()?;
+        let len = take_varint(&mut self.rest)?.try_into().ok()?;
         self.take(len).inspect(|_| self.heap_bytes += ALLOCATION_BYTES + overhead + len)
-    }
-
-    #[inline(always)]
-    fn varint(&mut self) -> Option<u64> {
-        let mut value = 0;
-        for (i, &byte) in self.rest.iter().take(10).enumerate() {
-            value |= u64::from(byte & 0x7f) << (7 * i);
-            if byte < 0x80 {
-                self.rest = &self.rest[i + 1..];
-                return (i < 9 || byte <= 1).then_some(value);
-            }
-        }
-        None
     }
 
     #[inline(always)]

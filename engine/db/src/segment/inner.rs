@@ -14,8 +14,9 @@
 use super::hash::Hash;
 use super::sep::Sep;
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_varint};
+use crate::datoms::codec::{Reader, damaged};
 use crate::datoms::id::T;
+use crate::varint::put_varint;
 
 /// The maximum number of entries in an inner node.
 pub const MAX_INNER_ENTRIES: usize = 512;

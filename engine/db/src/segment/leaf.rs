@@ -48,9 +48,9 @@ pub struct Leaf {
     t: PackedIntegers,
     ended: Option<PackedIntegers>,
     /// The attributes, ascending. The position of an attribute is its code.
-    ids: SmallVec<[AttrId; 4]>,
+    ids: SmallVec<AttrId, 4>,
     /// by code
-    attributes: SmallVec<[AttrStream; 1]>,
+    attributes: SmallVec<AttrStream, 1>,
     places: RowPlaces,
     /// in EAVT: the index of the entities
     entities: LazyKeyIndex,
@@ -282,7 +282,7 @@ impl Leaf {
     }
 }
 
-fn read_streams(reader: &mut Reader<'_>, directory: &[(AttrId, usize)]) -> Result<SmallVec<[AttrStream; 1]>> {
+fn read_streams(reader: &mut Reader<'_>, directory: &[(AttrId, usize)]) -> Result<SmallVec<AttrStream, 1>> {
     let (mut streams, mut first) = (SmallVec::with_capacity(directory.len()), 0);
     for &(_, len) in directory {
         let values = ValueStream::read(reader, len)?;

@@ -22,10 +22,11 @@ use super::envelope::{self, Build, FORMAT_VERSION, ID_LEVELS_VERSION, Kind, SYMB
 use super::hash::Hash;
 use super::tree::TreeRef;
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_varint, put_zigzag};
+use crate::datoms::codec::{Reader, damaged, put_zigzag};
 use crate::datoms::id::T;
 use crate::datoms::identity::Options;
 use crate::datoms::order::Index;
+use crate::varint::put_varint;
 
 /// The maximum size of a root, in bytes.
 pub const MAX_ROOT_BYTES: usize = 16 << 10;

@@ -23,10 +23,11 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::envelope::{FORMAT_VERSION, REFERENCES_VERSION};
 use super::hash::Hash;
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_blob, put_varint};
+use crate::datoms::codec::{Reader, damaged, put_blob};
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::ValueType;
 use crate::schema::{Attribute, Cardinality, Checks, Schema, TupleKind, Unique};
+use crate::varint::put_varint;
 
 /// A decoded schema segment.
 #[derive(Debug)]

@@ -5,12 +5,13 @@ use std::ops::Bound;
 
 use super::boundary::Boundary;
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_value, put_varint};
+use crate::datoms::codec::{Reader, damaged, put_value};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::datoms::value::{Value, ValueRef};
+use crate::varint::put_varint;
 
 /// The components of an index, in its order, up to the first that is missing.
 pub(crate) type SeparatorParts<'a> = [Option<SeparatorPart<'a>>; 3];

@@ -2,9 +2,10 @@
 //! same on every node.
 
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_value, put_varint};
+use crate::datoms::codec::{Reader, damaged, put_value};
 use crate::datoms::split_mix::split_mix;
 use crate::datoms::value::ValueRef;
+use crate::varint::put_varint;
 
 const REGISTERS: usize = 256;
 /// Bias correction for 256 registers.

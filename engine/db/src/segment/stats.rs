@@ -16,10 +16,11 @@ use rustc_hash::FxHashMap;
 
 use super::sketch::{DistinctSketch, hash_value};
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_value, put_varint};
+use crate::datoms::codec::{Reader, damaged, put_value};
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::split_mix::split_mix;
 use crate::datoms::value::{Value, ValueRef};
+use crate::varint::put_varint;
 
 /// Longer strings and byte arrays are not stored as bounds, to keep the segment small.
 const MAX_BOUND_BYTES: usize = 64;

@@ -22,11 +22,12 @@ use super::zone::Zone;
 use super::{ReadAhead, Segment, attempt};
 use crate::Result;
 use crate::attribute_columns::Window;
-use crate::datoms::codec::{Reader, damaged, put_varint};
+use crate::datoms::codec::{Reader, damaged};
 use crate::datoms::gallop::{gallop, search, seek};
 use crate::datoms::id::EntityId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
+use crate::varint::put_varint;
 
 /// A weak reference to a leaf, valid while others hold the leaf. It saves a cache lookup by hash, and its lock.
 #[derive(Default)]
@@ -287,7 +288,7 @@ impl Tree {
     pub(crate) fn load(
         &self,
         positions: &[usize],
-        leaves: &mut SmallVec<[Arc<Leaf>; LEAF_GROUP]>,
+        leaves: &mut SmallVec<Arc<Leaf>, LEAF_GROUP>,
         mut before_request: impl FnMut(usize),
     ) -> Result<()> {
         let epoch = self.port().epoch();

@@ -21,7 +21,7 @@ use super::ReadAhead;
 use super::leaf::{LEAF_GROUP, Leaf};
 use super::tree::Tree;
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_varint};
+use crate::datoms::codec::{Reader, damaged};
 use crate::datoms::gallop::gallop;
 use crate::datoms::id::AttrId;
 use crate::datoms::range::Range;
@@ -29,6 +29,7 @@ use crate::datoms::value::{Value, ValueRef};
 use crate::text::Term;
 use crate::text::index::{Document, Inverted, ListVisitor};
 use crate::text::words::ANALYZER;
+use crate::varint::put_varint;
 
 /// The section that lists the runs of each attribute.
 pub(crate) const CATALOG: u32 = 0;
@@ -207,7 +208,7 @@ impl Inverted for StoredRun<'_> {
                 tree.read_ahead(&mut ahead, steps, |step| Some(positions[step]));
             })?;
             // Finding all pages first lets the reads of their documents overlap.
-            let pages: SmallVec<[&[[u8; DOCUMENT_BYTES]]; LEAF_GROUP]> =
+            let pages: SmallVec<&[[u8; DOCUMENT_BYTES]], LEAF_GROUP> =
                 loaded.iter().map(|leaf| records(leaf)).collect();
             for (records, (first, part)) in pages.into_iter().zip(parts) {
                 if part.last().is_some_and(|last| (last - first) as usize >= records.len()) {

@@ -89,7 +89,7 @@ impl Candidates {
 
     /// Adds a datom if it is a candidate.
     pub(crate) fn consider(&mut self, search: &Search, e: u64, text: &str, t: u64, added: bool) {
-        let (mut counts, mut length) = (smallvec::SmallVec::<[u32; 8]>::from_elem(0, search.terms.len()), 0);
+        let (mut counts, mut length) = (smallvec::from_elem::<u32, 8>(0, search.terms.len()), 0);
         each_word(text, &mut |word, _| {
             search
                 .terms

@@ -14,7 +14,8 @@ use rustc_hash::FxHashMap;
 use super::search::Term;
 use super::words::each_word;
 use crate::Result;
-use crate::datoms::codec::{Reader, damaged, put_varint};
+use crate::datoms::codec::{Reader, damaged};
+use crate::varint::put_varint;
 
 /// The approximate memory of a word, apart from its postings.
 const WORD_BYTES: usize = 96;

@@ -21,7 +21,7 @@ pub(super) fn updates(
     let mut updates = Vec::with_capacity(instances.len() * all.len());
     for update in all {
         let columns = distinguishing_columns(update, all, rows);
-        let mut numbers: FxHashMap<SmallVec<[&Edn; 2]>, usize> = FxHashMap::default();
+        let mut numbers: FxHashMap<SmallVec<&Edn, 2>, usize> = FxHashMap::default();
         for (number, instance) in instances.iter().enumerate() {
             let row = *numbers.entry(columns.iter().map(|at| &instance[0][*at]).collect()).or_insert(number);
             updates.push(Update {

@@ -80,7 +80,7 @@ pub(super) struct DatomPredicate {
 }
 
 /// The values of the inputs of a predicate's query.
-type Inputs = SmallVec<[Datum; 2]>;
+type Inputs = SmallVec<Datum, 2>;
 
 /// A predicate with the values of its arguments. It must be evaluated on the states that it was bound to.
 pub(super) struct BoundPredicate {

@@ -136,7 +136,7 @@ pub(crate) struct Statistics<'a> {
     counts: FxHashMap<CountKey, f64>,
     asked: Vec<CountKey>,
     /// the row count of each input; zero if it has no rows or is not known yet
-    pub(crate) inputs: SmallVec<[usize; 4]>,
+    pub(crate) inputs: SmallVec<usize, 4>,
     /// the data may violate the schema's cardinality-one and uniqueness constraints
     pub(crate) loose: bool,
     /// the plan is that of a point query

@@ -124,7 +124,7 @@ fn bound<'a>(
         let bound = bound(checked, fallback(checked, logic, args)?, args, beside)?;
         return Ok(BoundArguments { fallback: true, ..bound });
     };
-    let mut inputs = InputList::from_elem(None, query.inputs.len());
+    let mut inputs: InputList = smallvec::from_elem(None, query.inputs.len());
     for node in logic.nodes() {
         if let LogicNode::Rows(rows) = node {
             let found = binder.rows(rows).map_err(|error| binder.at_input(error, rows.input));

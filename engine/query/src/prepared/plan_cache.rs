@@ -33,7 +33,7 @@ const MAX_CHANGES: u64 = 1024;
 
 /// What a plan depends on: magnitudes of ranges, types of constants, which views have a start, which
 /// depths are small, magnitudes of inputs.
-type PlanKey = SmallVec<[u8; 24]>;
+type PlanKey = SmallVec<u8, 24>;
 
 /// The caches of a prepared query. A plan that was chosen from exact counts could reveal hidden values, so runs on
 /// restricted databases have their own. So do recorded runs, which are planned to read little.
@@ -83,7 +83,7 @@ struct CachedPlans {
 /// The result of counting all ranges.
 struct RecentCounts {
     /// one for each database among the sources
-    at: SmallVec<[DatabaseState; 1]>,
+    at: SmallVec<DatabaseState, 1>,
     asked: Arc<Vec<CountKey>>,
     /// by index in `asked`; `None` if the count cannot be reused
     ranges: Vec<Option<CountedRange>>,
@@ -260,7 +260,7 @@ impl RecentCounts {
         let is_same = |(var, value): &(VarId, Value)| {
             argument(bound, *var).is_some_and(|given| given.as_ref().identical(&value.as_ref()))
         };
-        let (mut key, mut changed) = (PlanKey::new(), SmallVec::<[usize; 8]>::new());
+        let (mut key, mut changed) = (PlanKey::new(), SmallVec::<usize, 8>::new());
         for counted in &self.ranges {
             let known = counted.as_ref().filter(|counted| counted.arguments.iter().all(is_same));
             changed.extend(known.is_none().then_some(key.len()));

@@ -43,7 +43,7 @@ pub(super) struct Plans {
 
 /// The caches of the runs on one combination of databases.
 struct OwnPlans {
-    owner: SmallVec<[Incarnation; 2]>,
+    owner: SmallVec<Incarnation, 2>,
     plans: PlanCaches,
     /// the plans of the fallback form
     fallback_plans: PlanCaches,
@@ -90,7 +90,7 @@ impl Plans {
             SourceKind::Transactions(table) => Some(table.db.incarnation()),
             SourceKind::Relation(_) => None,
         };
-        let owner: SmallVec<[Incarnation; 2]> = sources.kinds.iter().filter_map(incarnation).collect();
+        let owner: SmallVec<Incarnation, 2> = sources.kinds.iter().filter_map(incarnation).collect();
         let new = || {
             let (plans, fallback_plans) = Default::default();
             let nested = Arc::new(NestedCell::new(false));

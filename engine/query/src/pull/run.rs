@@ -86,7 +86,7 @@ struct PathStep {
 }
 
 /// The remaining recursion depth of each recursive slot of a level.
-type RemainingRecursion = SmallVec<[u64; 2]>;
+type RemainingRecursion = SmallVec<u64, 2>;
 
 const NONE: u32 = u32::MAX;
 

@@ -29,7 +29,7 @@ pub(crate) struct InputRows {
 }
 
 /// Indexed by input number; queries have few inputs.
-pub(crate) type InputList = SmallVec<[Option<Arc<InputRows>>; 4]>;
+pub(crate) type InputList = SmallVec<Option<Arc<InputRows>>, 4>;
 
 /// The arguments of a query after binding.
 pub(crate) struct BoundArguments<'a> {

@@ -50,7 +50,7 @@ pub(crate) struct IntersectJoin {
 /// The keys of one batch, and the range of the variable in each row.
 struct BatchKeys<'f> {
     /// by side
-    ids: SmallVec<[Cow<'f, [u64]>; 3]>,
+    ids: SmallVec<Cow<'f, [u64]>, 3>,
     bounds: (Bound<&'f FrameColumn>, Bound<&'f FrameColumn>),
     /// the side whose key changes least often
     steady: usize,
@@ -122,7 +122,7 @@ impl IntersectJoin {
     ) -> Result<(), Error> {
         // Finding all lists first lets their cache misses overlap.
         let spans = self.sides.iter().zip(&keys.ids).map(|(lists, ids)| lists.spans(&ids[rows.clone()]));
-        let spans: SmallVec<[Vec<Option<Span>>; 3]> = spans.collect();
+        let spans: SmallVec<Vec<Option<Span>>, 3> = spans.collect();
         let mut common = Vec::new();
         for (at, row) in rows.enumerate() {
             common.clear();
@@ -174,8 +174,7 @@ impl IntersectJoin {
         common: &mut Vec<u64>,
     ) -> Result<usize, Error> {
         let sides = self.sides.iter_mut().zip(keys.ids.iter().map(|ids| ids[row]));
-        let mut sides: SmallVec<[(&mut Adjacency, u64); 3]> =
-            sides.filter(|(_, key)| *key != FAILED).collect();
+        let mut sides: SmallVec<(&mut Adjacency, u64), 3> = sides.filter(|(_, key)| *key != FAILED).collect();
         sides.compact().sort_by_key(|(lists, key)| lists.estimated_len(*key));
         let Some(((lists, key), rest)) = sides.split_first_mut() else {
             common.push(FAILED);
@@ -215,7 +214,7 @@ impl BatchOperator for IntersectJoin {
 impl<'f> BatchKeys<'f> {
     fn of(run: Execution<'_, '_>, frame: &'f DataFrame, step: &IntersectStep) -> Result<Self, Error> {
         let columns = step.sides.iter().map(|side| ids(run, frame, side, side.key));
-        let ids: SmallVec<[Cow<'f, [u64]>; 3]> = columns.collect::<Result<_, Error>>()?;
+        let ids: SmallVec<Cow<'f, [u64]>, 3> = columns.collect::<Result<_, Error>>()?;
         let steady = (0..ids.len()).min_by_key(|side| changes(&ids[*side])).unwrap_or(0);
         let bounds = (step.bounds.0.map(|var| frame.col(var)), step.bounds.1.map(|var| frame.col(var)));
         Ok(BatchKeys { ids, bounds, steady })

@@ -66,7 +66,7 @@ fn copied_bytes(from: &DatumColumn, rows: usize) -> usize {
 /// repeatedly.
 #[derive(Default)]
 pub(crate) struct GatheredRows {
-    pieces: SmallVec<[DataFrame; 1]>,
+    pieces: SmallVec<DataFrame, 1>,
     rows: usize,
     bytes: usize,
     pinned_bytes: usize,

@@ -92,7 +92,7 @@ pub(crate) struct RunningPipeline<'a> {
     /// a stack of rows that must still pass through the steps from a given index
     pending: Vec<PendingRows>,
     /// rows buffered before the steps that want large batches, sorted by step index
-    waiting: SmallVec<[WaitingRows; 1]>,
+    waiting: SmallVec<WaitingRows, 1>,
     start: Option<Datum>,
     /// the number of seed rows
     seeded: usize,

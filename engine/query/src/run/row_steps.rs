@@ -175,7 +175,7 @@ fn fail(
 }
 
 /// The arguments of a call as typed kernel operands.
-fn typed<'f>(call: &Call, frame: &'f DataFrame) -> Option<SmallVec<[TypedOperand<'f>; 3]>> {
+fn typed<'f>(call: &Call, frame: &'f DataFrame) -> Option<SmallVec<TypedOperand<'f>, 3>> {
     let operand = |arg: &CallArg| match arg {
         CallArg::Var(var) => TypedOperand::of_column(frame.col(*var)),
         CallArg::Source(_) | CallArg::Form(_) => None,

@@ -21,7 +21,7 @@ use annals_db::{
 };
 use annals_db::{Transactions, overlapped, to_the_end};
 use annals_edn::Error;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::batches::frame;
 use crate::values::datum::{Datum, DatumColumn};
@@ -60,7 +60,7 @@ struct Constants {
 }
 
 /// The ranges of a scan. A known attribute has only one.
-type ScanRanges = SmallVec<[ScanRange; 1]>;
+type ScanRanges = SmallVec<ScanRange, 1>;
 
 impl<'a> Source<'a> for Database<'a> {
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
@@ -293,7 +293,7 @@ impl Database<'_> {
     }
 
     fn unknown(&self, request: &ScanRequest, entity: Option<EntityId>) -> Result<ScanRanges, Error> {
-        let part = |range| smallvec![ScanRange { range, ty: None, value: None }];
+        let part = |range| SmallVec::from([ScanRange { range, ty: None, value: None }]);
         let Some(datum) = &request.fixed[V] else {
             return Ok(match (entity, &request.start) {
                 (Some(entity), _) => part(Range::entity(entity)),

@@ -253,7 +253,7 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/post-by-calls]",
         "[:f/add-by-keys [1 1]]",
     ] {
-        assert_eq!(rejection(&db, forms).code_info().name, "CALL_CONFLICT", "{forms}");
+        assert_eq!(rejection(&db, forms).code().as_str(), "CALL_CONFLICT", "{forms}");
     }
     for forms in [
         "[:f/pay-by-calls 1 [2] 30]",

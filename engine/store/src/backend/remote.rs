@@ -239,22 +239,6 @@ pub(crate) async fn download<E>(parts: impl Stream<Item = Result<Bytes, E>>) -> 
     Ok(body.into())
 }
 
-/// Installs the process-wide TLS provider that building an HTTP client requires.
-#[cfg(feature = "cloud")]
-pub(crate) fn install_crypto_provider() {
-    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
-
-    #[expect(
-        deprecated,
-        reason = "ring is the only cryptography library, although it has no post-quantum key exchange"
-    )]
-    let mut provider = rustls::crypto::ring::default_provider();
-    // rustls would prefer P-384, which is far slower in ring.
-    provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
-    // This fails only if one is installed already.
-    let _ = provider.install_default();
-}
-
 impl Retry {
     pub(crate) fn new(request: Request, Timeouts { deadline, .. }: Timeouts) -> Retry {
         Retry { request, deadline, started: Instant::now(), backoff: FIRST_BACKOFF, last: None }

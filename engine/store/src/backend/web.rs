@@ -13,7 +13,7 @@ use reqwest::header::{CACHE_CONTROL, PRAGMA};
 use url::Url;
 
 use crate::Result;
-use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, download, install_crypto_provider};
+use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, download};
 use crate::backend::{self, Backend, Found};
 use crate::inventory::{LISTING, listed};
 use crate::location::read_only;
@@ -39,7 +39,6 @@ impl Web {
     /// `FORMAT_UNSUPPORTED` for a store of another format; `STORAGE`.
     pub(crate) fn open(base: &Url, name: String, timeouts: Timeouts) -> Result<Web> {
         let remote = Remote::new(name, timeouts)?;
-        install_crypto_provider();
         // After a redirect, the `Referer` header would pass the query on to another server.
         let client = Client::builder().user_agent("annals").referer(false).build().map_err(|error| {
             Error::new(Code::Config, format!("cannot open {}: {}", remote.name, causes(&error)))

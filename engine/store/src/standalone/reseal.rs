@@ -9,6 +9,7 @@ use std::ops::Range;
 use annals_db::Incarnation;
 use annals_db::build::SegmentSink;
 use annals_db::segment::{Build, Hash, Inner, Kind, Root, Segment};
+use annals_db::varint::put_varint;
 use annals_edn::{Code, Error};
 
 use crate::Result;
@@ -129,14 +130,6 @@ impl Copier<'_> {
 /// The length of the first `count` varints.
 fn varints_len(bytes: &[u8], count: usize) -> Option<usize> {
     bytes.iter().enumerate().filter(|(_, byte)| **byte < 0x80).nth(count - 1).map(|(last, _)| last + 1)
-}
-
-fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
 }
 
 fn malformed(hash: Hash) -> Error {

@@ -7,8 +7,8 @@
 use annals_edn::{Code, Error};
 use annals_formats::instant_text;
 use annals_transport::front_end::{Credential, Head};
-use ring::digest::{SHA256, digest};
-use ring::hmac::{self, HMAC_SHA256, Key};
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 
 use crate::Result;
 

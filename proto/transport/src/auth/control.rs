@@ -25,7 +25,6 @@ use super::identity::Role;
 use super::principal::{Credential, Fingerprint, Principal, Source};
 use super::routes::WhileStale;
 use super::scope::role_missing;
-use super::version::RULES_VERSION;
 use super::{changes, forwarding, issuer, keys};
 use crate::context::{note, note_caller};
 use cache::Cache;
@@ -236,7 +235,7 @@ impl AccessControl {
         let principal = if is_pair(bearer) {
             (attempt != Attempt::Throttled).then(|| self.0.pairs.load().authenticate(bearer)).transpose()?
         } else if is_key(bearer) {
-            self.check_rules_active("access keys")?;
+            self.check_fresh()?;
             Some(self.0.rules.load().authenticate(bearer)?)
         } else {
             self.verify(bearer, attempt)?
@@ -338,7 +337,7 @@ impl AccessControl {
             return Err(rejected("invalid", message)
                 .hint("an access key begins with annals_, and a pair is KEY:SECRET; JWTs need jwt.issuer"));
         }
-        self.check_rules_active("JWTs")?;
+        self.check_fresh()?;
         let fingerprint = Fingerprint::of(Source::Bearer, token.as_bytes());
         let cached = self.0.cache.get(fingerprint).filter(|cached| {
             let current = verifiers.generation(cached.id());
@@ -387,15 +386,6 @@ impl AccessControl {
             }
             checked => checked,
         }
-    }
-
-    fn check_rules_active(&self, credentials: &str) -> Result<(), Error> {
-        self.check_fresh()?;
-        if self.cluster_version() >= RULES_VERSION {
-            return Ok(());
-        }
-        Err(rejected("cluster_version", format!("{credentials} are not accepted before cluster version 2"))
-            .hint("upgrade all transactors and peer servers, then run `annals cluster finalize`"))
     }
 
     fn check_fresh(&self) -> Result<(), Error> {

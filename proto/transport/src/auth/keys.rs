@@ -2,8 +2,8 @@
 //! only its SHA-256 hash. The secret has 256 random bits, so the hash needs no salt and need not be slow.
 
 use annals_wire::v1;
-use ring::digest::{Digest, SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::digest::{Digest, SHA256, digest};
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 
 pub(super) const PREFIX: &str = "annals_";
 const ID_DIGITS: usize = 16;

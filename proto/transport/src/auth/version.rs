@@ -3,9 +3,6 @@
 /// The latest cluster version that this build supports.
 pub const CLUSTER_VERSION: u32 = 6;
 
-/// The first cluster version that has access rules.
-pub(super) const RULES_VERSION: u32 = 2;
-
 const PRODUCT: &str = "annals-cluster/";
 
 /// The latest cluster version that the sender of a request supports. It is 1 if the header states none.

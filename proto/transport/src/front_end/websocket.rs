@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -15,7 +16,6 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::{Head, Listener, Response};
 use crate::audit::LiveAudit;

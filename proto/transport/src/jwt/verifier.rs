@@ -92,7 +92,6 @@ impl JwtVerifier {
 
     fn of(config: &JwtConfig) -> Result<Option<Arc<Self>>, Error> {
         let Some(issuer) = config.issuer() else { return Ok(None) };
-        signatures::install();
         Ok(Some(Arc::new(Self {
             kind: issuer::kind(config.name.as_deref()),
             issuer: issuer.to_owned(),

@@ -9,19 +9,20 @@
 
 pub mod definitions;
 mod keys;
-mod value;
+mod layers;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
-use serde::de::DeserializeOwned;
+use figment::error::Kind as Mismatch;
+use serde::de::{DeserializeOwned, Error as _};
+use toml::de::{DeTable, DeValue};
 
 use crate::telemetry::secrets::{self, NOT_SHOWN, has_key, is_pem_text, may_have_key};
 pub use keys::{Key, Kind, keys, nearest, sample, variable};
 use keys::{canonical, spellings};
-use value::{ReadError, Value};
 
 /// A key whose name contains one of these words holds a secret.
 const SECRET: [&str; 6] = ["secret", "password", "token", "credential", "access_key", "pairs"];
@@ -135,9 +136,11 @@ impl Settings {
     /// # Errors
     /// [`Code::Config`], naming the line, variable or flag at fault.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        let merged = self.merged()?;
-        self.reject_misplaced_keys("", &merged)?;
-        T::deserialize(merged).map_err(|cause| self.locate::<T>(&cause))
+        let table = self.file.as_ref().map_or_else(|| Ok(toml::Table::new()), File::table)?;
+        table.iter().try_for_each(|(key, value)| self.reject_misplaced_keys(key, value))?;
+        let overrides = self.overrides.iter().map(|(key, (text, _))| (key.as_str(), text.as_str()));
+        overrides.clone().try_for_each(|(key, text)| self.reject_misplaced_keys(key, &text.into()))?;
+        layers::extract(table, overrides).map_err(|cause| self.locate(&cause))
     }
 
     /// Resolves `path`, the value of `key`, relative to the file, unless a variable or flag set it, or it is PEM text.
@@ -201,31 +204,15 @@ impl Settings {
         self.file.as_ref().map(|file| file.path.as_path())
     }
 
-    fn merged(&self) -> Result<Value, Error> {
-        let table = self.file.as_ref().map_or_else(|| Ok(toml::Table::new()), File::table)?;
-        let mut merged = Value::from(toml::Value::Table(table));
-        for (key, (value, _)) in &self.overrides {
-            // A key pair contains a comma, so whitespace separates them.
-            match key.ends_with("pairs") && !value.trim_start().starts_with('[') {
-                true => {
-                    merged.put(key, &toml::Value::from(Vec::from_iter(value.split_whitespace())).to_string())
-                }
-                false => merged.put(key, value),
-            }
-        }
-        Ok(merged)
-    }
-
     /// Rejects a key in a setting that is not meant for one, because logs and errors show such settings.
-    fn reject_misplaced_keys(&self, key: &str, value: &Value) -> Result<(), Error> {
+    fn reject_misplaced_keys(&self, key: &str, value: &toml::Value) -> Result<(), Error> {
         let is_key = match value {
-            Value::Table(table) => {
-                return table.iter().try_for_each(|(name, value)| {
-                    self.reject_misplaced_keys(format!("{key}.{name}").trim_start_matches('.'), value)
-                });
+            toml::Value::Table(table) => {
+                let check = |(name, value)| self.reject_misplaced_keys(&format!("{key}.{name}"), value);
+                return table.iter().try_for_each(check);
             }
-            Value::Text(text) => has_key(text),
-            Value::Toml(value) => has_key(&value.to_string()),
+            toml::Value::String(text) => has_key(text),
+            value => has_key(&value.to_string()),
         };
         if !is_key || is_secret(key) || takes_pem(key) {
             return Ok(());
@@ -241,22 +228,51 @@ impl Settings {
     }
 
     /// An error that names the variable, the flag or the line at fault.
-    fn locate<T: DeserializeOwned>(&self, cause: &ReadError) -> Error {
-        let key = cause.key();
-        let is_hidden = is_secret(&key) || may_have_key(&cause.message);
-        let message = if is_hidden { "invalid value for this key" } else { cause.message.as_str() };
-        let error = |message: String| Error::new(Code::Config, message).with("field", &key);
-        match (self.overrides.get(&key), &self.file) {
-            (Some((_, Origin::Variable(name))), _) => error(format!("{name}: {message}")),
-            (Some(_), _) => error(format!("--set {key}: {message}")),
-            (None, Some(file)) => {
-                // The parser shows the line, if the file alone is at fault.
-                let shown = toml::from_str::<T>(&file.text).err();
-                let shown = shown.filter(|error| error.message() == cause.message);
-                let shown = shown.map_or_else(|| message.to_owned(), |error| file.describe(&error, message));
-                hinted(error(format!("{}: {shown}", file.path.display())), cause)
+    fn locate(&self, cause: &figment::Error) -> Error {
+        let key = cause.path.join(".");
+        let message = match &cause.kind {
+            Mismatch::UnknownField(name, known) => {
+                serde::de::value::Error::unknown_field(name, known).to_string()
             }
-            (None, None) => hinted(error(message.to_owned()), cause),
+            mismatch => mismatch.to_string(),
+        };
+        let is_name = matches!(cause.kind, Mismatch::UnknownField(..) | Mismatch::MissingField(_));
+        let is_hidden = may_have_key(&message) || (is_secret(&key) && !is_name);
+        let message = if is_hidden { "invalid value for this key" } else { &message };
+        // The position of an element, or of a missing key, is that of the closest key around it.
+        let mut enclosing = (1..=cause.path.len()).rev().map(|depth| cause.path[..depth].join("."));
+        let position = enclosing.find_map(|key| self.position_of(&key));
+        let message = match position.or_else(|| Some(self.path()?.display().to_string())) {
+            Some(position) => format!("{position}: {message}"),
+            None => message.to_owned(),
+        };
+        let error = Error::new(Code::Config, message).with("field", secrets::shown(&key));
+        match &cause.kind {
+            Mismatch::MissingField(name) => {
+                let key = [cause.path.as_slice(), &[name.to_string()]].concat().join(".");
+                error.hint(format!(
+                    "set it in the file, in the variable {}, or with --set {key}=…",
+                    variable(&key)
+                ))
+            }
+            Mismatch::UnknownField(name, known) => match nearest(name, known.iter().copied()) {
+                Some(near) => error.hint(format!("did you mean {near}?")),
+                None => error,
+            },
+            _ => error,
+        }
+    }
+
+    /// The variable, the flag or the line that sets `key`.
+    fn position_of(&self, key: &str) -> Option<String> {
+        match self.overrides.get(key) {
+            Some((_, Origin::Variable(name))) => Some(name.clone()),
+            Some(_) => Some(format!("--set {key}")),
+            None => {
+                let file = self.file.as_ref()?;
+                let line = spellings(key).find_map(|spelling| file.line_of(spelling))?;
+                Some(format!("{}: line {line}", file.path.display()))
+            }
         }
     }
 }
@@ -281,18 +297,21 @@ impl File {
 
     fn parse(&self) -> Result<toml::Table, Error> {
         toml::from_str(&self.text).map_err(|error| {
-            let shown = self.describe(&error, error.message());
+            let shown = self.describe(&error);
             Error::new(Code::Config, format!("{}: {shown}", self.path.display()))
                 .with("file", self.path.display())
         })
     }
 
-    /// The error with an excerpt of the file or, if that could reveal a secret, the line number and `message`.
-    fn describe(&self, error: &toml::de::Error, message: &str) -> String {
+    /// The error with an excerpt of the file or, if that could reveal a secret, only the line number.
+    fn describe(&self, error: &toml::de::Error) -> String {
         let mut settings = self.text.lines().filter(|line| !line.trim_start().starts_with('#'));
         let is_sensitive = |text: &str| is_secret(text) || may_have_key(text);
         match is_sensitive(&error.to_string()) || settings.any(is_sensitive) {
-            true => format!("line {}: {message}", self.line_at(error.span().map_or(0, |span| span.start))),
+            true => {
+                let line = self.line_at(error.span().map_or(0, |span| span.start));
+                format!("line {line}: {}", error.message())
+            }
             false => error.to_string(),
         }
     }
@@ -301,19 +320,18 @@ impl File {
         self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
     }
 
-    /// The line that sets `key`.
+    /// The line that sets `key`, in which a number selects an element of an array.
     fn line_of(&self, key: &str) -> Option<usize> {
-        let document = toml::de::DeTable::parse(&self.text).ok()?;
-        let (mut table, mut line) = (document.get_ref(), None);
-        let mut names = key.split('.').peekable();
-        while let Some(name) = names.next() {
-            let (found, value) = table.iter().find(|(known, _)| known.get_ref() == name)?;
-            line = Some(self.line_at(found.span().start));
-            if names.peek().is_some() {
-                table = value.get_ref().as_table()?;
-            }
+        let document = DeValue::Table(DeTable::parse(&self.text).ok()?.into_inner());
+        let (mut value, mut offset) = (&document, 0);
+        for name in key.split('.') {
+            let found = match value {
+                DeValue::Array(elements) => elements.get(name.parse::<usize>().ok()?)?,
+                table => table.get(name)?,
+            };
+            (value, offset) = (found.get_ref(), found.span().start);
         }
-        line
+        Some(self.line_at(offset))
     }
 }
 
@@ -350,25 +368,6 @@ pub fn unknown(kind: Kind, name: &str) -> Error {
     match nearest(canonical(name), keys.iter().map(|key| key.path.as_str())) {
         Some(near) => error.hint(format!("did you mean {near}?")),
         None => error.hint("'annals config init' lists every key"),
-    }
-}
-
-/// Adds a hint for a missing or misspelled key.
-fn hinted(error: Error, cause: &ReadError) -> Error {
-    let in_table = |name: &str| match cause.key() {
-        table if table.is_empty() => name.to_owned(),
-        table => format!("{table}.{name}"),
-    };
-    let mut quoted = cause.message.split('`').skip(1).step_by(2);
-    let (Some(name), message) = (quoted.next(), &cause.message) else { return error };
-    if message.starts_with("missing field") {
-        let key = in_table(name);
-        return error
-            .hint(format!("set it in the file, in the variable {}, or with --set {key}=…", variable(&key)));
-    }
-    match nearest(name, quoted) {
-        Some(near) if message.starts_with("unknown field") => error.hint(format!("did you mean {near}?")),
-        _ => error,
     }
 }
 

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_wire::error::RETRY_AFTER_MS;
 use annals_wire::{Message, to_status};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::{Stream, StreamExt};
@@ -175,7 +176,7 @@ fn overloaded() -> Status {
     to_status(
         &Error::new(Code::Overloaded, message)
             .hint("resend the messages that have no response, and keep at most a few thousand in flight")
-            .with("retry-after-ms", 100),
+            .with(RETRY_AFTER_MS, 100),
     )
 }
 

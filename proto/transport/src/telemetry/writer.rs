@@ -4,6 +4,9 @@
 //! Neither may affect a server, so lines go through a bounded queue to a dedicated thread. A line is dropped if the
 //! queue is full or the write fails, and the number of dropped lines is logged as soon as possible. [`LastLines`]
 //! flushes the queues at exit, so that the final error is not lost.
+//!
+//! `tracing-appender` cannot keep what docs/access.md promises about the audit log: it does not count the lines that a
+//! full disk rejects, and it bounds its queue in lines instead of bytes.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError, Weak};

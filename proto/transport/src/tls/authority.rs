@@ -331,7 +331,7 @@ fn made(error: rcgen::Error) -> Error {
     Error::new(Code::Internal, format!("cannot generate a certificate: {error}"))
 }
 
-/// The default of rcgen is P-384, with which every handshake is far slower in ring.
+/// The default of rcgen is P-384, with which every handshake is slower.
 fn new_key() -> Result<KeyPair, Error> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(made)
 }

@@ -38,7 +38,7 @@ pub(crate) fn parse(source: &Pem) -> Result<PrivateKeyDer<'static>, Error> {
             error("the file is not in PEM format; DER and PKCS#12 keys are not supported", CONVERT)
         });
     };
-    match rustls::crypto::ring::sign::any_supported_type(&key) {
+    match rustls::crypto::aws_lc_rs::sign::any_supported_type(&key) {
         Ok(_) => Ok(key),
         Err(_) => {
             Err(error("the private key has an unsupported algorithm or size, or is corrupt", SUPPORTED))

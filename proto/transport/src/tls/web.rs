@@ -99,10 +99,10 @@ impl Material {
             }
             error => cert.invalid(error),
         };
-        let provider = Arc::new(crate::crypto::crypto_provider());
+        let provider = Arc::new(crate::crypto::server_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .expect("ring supports TLS 1.3")
+            .expect("aws-lc-rs supports TLS 1.3")
             .with_no_client_auth()
             .with_single_cert(own.chain, own.key)
             .map_err(unusable)?;

@@ -17,9 +17,8 @@ use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::{TransactService, TransactServiceServer};
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Streaming};
 
 use crate::stand::{Reply, until};
 
@@ -37,9 +36,6 @@ fn commit(caller: &Caller, request: &v1::TransactRequest) -> Result<v1::Transact
 
 #[tonic::async_trait]
 impl TransactService for Stub {
-    type TransactStreamStream = BoxStream<'static, Result<v1::TransactStreamResponse, Status>>;
-    type TransactManyStream = Outcomes;
-
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         commit(&Caller::of(&request).unwrap(), request.get_ref())
             .map(Response::new)
@@ -55,13 +51,6 @@ impl TransactService for Stub {
 
     async fn tx_status(&self, _: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
         Ok(Response::new(Default::default()))
-    }
-
-    async fn transact_stream(
-        &self,
-        _: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Reply<Self::TransactStreamStream> {
-        Err(Status::unimplemented(""))
     }
 }
 

@@ -124,7 +124,7 @@ async fn unknown_methods_are_unsupported() {
 async fn a_panic_is_an_error_and_the_connection_lives() {
     let stand = Stand::start().await;
     let channel = stand.reader();
-    let status = QueryServiceClient::new(channel.clone()).next(v1::NextRequest::default()).await;
+    let status = QueryServiceClient::new(channel.clone()).read_chunk(v1::ReadChunkRequest::default()).await;
     assert_eq!(from_status(&status.expect_err("a defect")).code(), Code::Internal);
     pull(channel, "x").await.expect("the same connection still answers");
 }

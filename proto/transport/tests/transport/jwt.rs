@@ -11,8 +11,8 @@ use annals_transport::Settings;
 use annals_transport::auth::TokenVerifier;
 use annals_transport::jwt::{JwtConfig, JwtVerifier};
 use annals_transport::process::settings::Kind;
+use aws_lc_rs::hmac;
 use provider::{Signer, base64};
-use ring::hmac;
 use serde_json::{Value, json};
 
 const ISSUER: &str = "https://id.example";

@@ -78,7 +78,7 @@ async fn each_call_ends_as_it_would_separately() {
     shared.block().await;
     for (call, code) in [
         (call("TransactService/Transact", &()), Code::RoleMissing),
-        (call("QueryService/Next", &()), Code::Internal),
+        (call("QueryService/ReadChunk", &()), Code::Internal),
         (MultiplexedCall { request: vec![0xff].into(), ..pull("") }, Code::InvalidArgument),
         (MultiplexedCall { timeout_ms: 1, ..pull("wait") }, Code::DeadlineExceeded),
         (MultiplexedCall { timeout_ms: 50, ..call("QueryService/Query", &()) }, Code::DeadlineExceeded),

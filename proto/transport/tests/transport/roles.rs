@@ -22,8 +22,8 @@ const LEAST: [(&str, &str); 5] = [
     ("none", "AccessService/WhoAmI"),
     (
         "reader",
-        "QueryService/Query QueryService/Read QueryService/ReadChunk QueryService/Next QueryService/Explain \
-         QueryService/Pull QueryService/Speculate QueryService/With QueryService/Datoms QueryService/Log \
+        "QueryService/Query QueryService/Read QueryService/ReadChunk QueryService/Explain \
+         QueryService/Pull QueryService/Speculate QueryService/Datoms QueryService/Log \
          QueryService/IndexPull QueryService/Entity QueryService/DbStats TransactService/TxStatus \
          DatabaseService/ListDatabases DatabaseService/Basis DatabaseService/Sync AdminService/Status \
          ActivityService/ListQueries ActivityService/CancelQuery ActivityService/QueryStats \

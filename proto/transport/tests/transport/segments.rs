@@ -1,6 +1,5 @@
 //! Node selection for segment fetches, and the runtime that serves them.
 
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use annals_transport::client::segments::LEADS;
@@ -9,8 +8,8 @@ use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::v1::segment_service_server::{SegmentService, SegmentServiceServer};
 use tokio::sync::watch;
-use tokio_stream::Stream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response};
 
 use crate::stand::{Reply, Stand, TIMEOUT};
 
@@ -91,14 +90,11 @@ impl Member {
 
 #[tonic::async_trait]
 impl SegmentService for Member {
-    type FetchStream = Pin<Box<dyn Stream<Item = Result<v1::FetchResponse, Status>> + Send>>;
-    type BuildIndexStream = tokio_stream::Empty<Result<v1::BuildIndexResponse, Status>>;
-
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Reply<Self::FetchStream> {
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Reply<BoxStream<v1::FetchResponse>> {
         self.asked.lock().unwrap().push(std::thread::current().name().unwrap().to_owned());
         let hash = request.into_inner().hashes.pop().unwrap_or_default();
         let segment = v1::FetchResponse { hash, missing: false, data: self.has.into() };
-        let segments: Self::FetchStream = match self.hangs {
+        let segments: BoxStream<v1::FetchResponse> = match self.hangs {
             true => Box::pin(tokio_stream::pending()),
             false => Box::pin(tokio_stream::once(Ok(segment))),
         };
@@ -107,25 +103,5 @@ impl SegmentService for Member {
             response.metadata_mut().insert(LEADS, 1_u32.into());
         }
         Ok(response)
-    }
-
-    async fn keep(&self, _: Request<Streaming<v1::KeepRequest>>) -> Reply<v1::KeepResponse> {
-        Err(Status::unimplemented("keep"))
-    }
-
-    async fn hold(&self, _: Request<v1::HoldRequest>) -> Reply<v1::HoldResponse> {
-        Err(Status::unimplemented("hold"))
-    }
-
-    async fn build_index(&self, _: Request<v1::BuildIndexRequest>) -> Reply<Self::BuildIndexStream> {
-        Err(Status::unimplemented("build_index"))
-    }
-
-    async fn read_tail(&self, _: Request<v1::ReadTailRequest>) -> Reply<v1::ReadTailResponse> {
-        Err(Status::unimplemented("read_tail"))
-    }
-
-    async fn renew_leases(&self, _: Request<v1::RenewLeasesRequest>) -> Reply<v1::RenewLeasesResponse> {
-        Err(Status::unimplemented("renew_leases"))
     }
 }

@@ -224,13 +224,7 @@ type Results<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl QueryService for Echo {
-    type QueryStream = Results<v1::QueryResponse>;
-    type ReadStream = Results<v1::ReadResponse>;
-    type DatomsStream = Results<v1::DatomsResponse>;
-    type LogStream = Results<v1::LogResponse>;
-    type IndexPullStream = Results<v1::IndexPullResponse>;
-
-    async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<Self::QueryStream> {
+    async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<Results<v1::QueryResponse>> {
         let work = Work(self.dropped_work.clone());
         if request.into_inner().query == "flood" {
             let chunk = v1::Chunk { resume_token: vec![0; 64 << 10].into(), ..Default::default() };
@@ -249,7 +243,7 @@ impl QueryService for Echo {
         Ok(Response::new(Box::pin(messages)))
     }
 
-    async fn next(&self, _: Request<v1::NextRequest>) -> Reply<v1::NextResponse> {
+    async fn read_chunk(&self, _: Request<v1::ReadChunkRequest>) -> Reply<v1::ReadChunkResponse> {
         panic!("a defect")
     }
 
@@ -266,15 +260,7 @@ impl QueryService for Echo {
         Ok(Response::new(v1::PullResponse { values, ..Default::default() }))
     }
 
-    async fn with(&self, _: Request<v1::WithRequest>) -> Reply<v1::WithResponse> {
-        Ok(Response::new(v1::WithResponse::default()))
-    }
-
-    async fn read_chunk(&self, _: Request<v1::ReadChunkRequest>) -> Reply<v1::ReadChunkResponse> {
-        Ok(Response::new(v1::ReadChunkResponse::default()))
-    }
-
-    async fn read(&self, _: Request<v1::ReadRequest>) -> Reply<Self::ReadStream> {
+    async fn read(&self, _: Request<v1::ReadRequest>) -> Reply<Results<v1::ReadResponse>> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
@@ -282,15 +268,15 @@ impl QueryService for Echo {
         Ok(Response::new(v1::SpeculateResponse::default()))
     }
 
-    async fn datoms(&self, _: Request<v1::DatomsRequest>) -> Reply<Self::DatomsStream> {
+    async fn datoms(&self, _: Request<v1::DatomsRequest>) -> Reply<Results<v1::DatomsResponse>> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
-    async fn log(&self, _: Request<v1::LogRequest>) -> Reply<Self::LogStream> {
+    async fn log(&self, _: Request<v1::LogRequest>) -> Reply<Results<v1::LogResponse>> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
-    async fn index_pull(&self, _: Request<v1::IndexPullRequest>) -> Reply<Self::IndexPullStream> {
+    async fn index_pull(&self, _: Request<v1::IndexPullRequest>) -> Reply<Results<v1::IndexPullResponse>> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
@@ -310,31 +296,10 @@ impl QueryService for Echo {
 /// A transaction commits after `timeout_ms`.
 #[tonic::async_trait]
 impl TransactService for Echo {
-    type TransactStreamStream = Results<v1::TransactStreamResponse>;
-    type TransactManyStream = Results<v1::TransactManyResponse>;
-
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         tokio::time::sleep(Duration::from_millis(request.into_inner().timeout_ms.into())).await;
         self.dropped_work.fetch_add(1, Ordering::SeqCst);
         Ok(Response::new(v1::TransactResponse::default()))
-    }
-
-    async fn tx_status(&self, _: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn transact_stream(
-        &self,
-        _: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Reply<Self::TransactStreamStream> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn transact_many(
-        &self,
-        _: Request<Streaming<v1::TransactManyRequest>>,
-    ) -> Reply<Self::TransactManyStream> {
-        Err(Status::unimplemented(""))
     }
 }
 

@@ -13,6 +13,7 @@ use annals_wire::v1::transact_service_server::{TransactService, TransactServiceS
 use annals_wire::{to_status, v1};
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::stand::{Reply, Stand};
@@ -69,9 +70,6 @@ impl Writer {
 
 #[tonic::async_trait]
 impl TransactService for Writer {
-    type TransactStreamStream = ReceiverStream<Result<v1::TransactStreamResponse, Status>>;
-    type TransactManyStream = Outcomes;
-
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         *self.caller.lock().unwrap() = Caller::of(&request).ok();
         self.alone.fetch_add(1, Ordering::SeqCst);
@@ -86,10 +84,7 @@ impl TransactService for Writer {
         Ok(Response::new(v1::TxStatusResponse::default()))
     }
 
-    async fn transact_many(
-        &self,
-        request: Request<Streaming<v1::TransactManyRequest>>,
-    ) -> Reply<Self::TransactManyStream> {
+    async fn transact_many(&self, request: Request<Streaming<v1::TransactManyRequest>>) -> Reply<Outcomes> {
         if self.is_old {
             return Err(Status::unimplemented(""));
         }
@@ -102,7 +97,7 @@ impl TransactService for Writer {
     async fn transact_stream(
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Reply<Self::TransactStreamStream> {
+    ) -> Reply<BoxStream<v1::TransactStreamResponse>> {
         let (answers, stream) = mpsc::channel(16);
         let (mut inlet, go) = (BufferedRequests::open(request.into_inner(), &self.backlog), self.go.clone());
         tokio::spawn(async move {
@@ -112,6 +107,6 @@ impl TransactService for Writer {
                 answers.send(answer).await.expect("the client reads");
             }
         });
-        Ok(Response::new(ReceiverStream::new(stream)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }

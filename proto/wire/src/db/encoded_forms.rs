@@ -4,9 +4,9 @@
 //! error, takes the path through prost.
 
 use annals_db::Db;
+use annals_db::varint::take_varint;
 use annals_edn::{Code, Edn, Error, Keyword, Node};
 use prost::Message;
-use prost::encoding::decode_varint;
 
 use super::{Untyped, tx_data};
 use crate::v1;
@@ -54,7 +54,7 @@ fn map(mut bytes: &[u8], depth: usize) -> Option<Vec<(Edn, Edn)>> {
 /// The form of an encoded `Value`.
 fn form(value: &[u8], depth: usize) -> Option<Edn> {
     let mut rest = value;
-    let key = varint(&mut rest).filter(|_| depth < NESTING_MAX)?;
+    let key = take_varint(&mut rest).filter(|_| depth < NESTING_MAX)?;
     let node = match (key >> 3, key & 7) {
         (1, 2) => Node::Str(str::from_utf8(contents(&mut rest)?).ok()?.into()),
         (2, 2) => {
@@ -62,7 +62,9 @@ fn form(value: &[u8], depth: usize) -> Option<Edn> {
             check_keyword(name).ok()?;
             Node::Keyword(Keyword::new(name))
         }
-        (5, 0) => Node::Long(varint(&mut rest).map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())?),
+        (5, 0) => {
+            Node::Long(take_varint(&mut rest).map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())?)
+        }
         (15 | 18, 2) => Node::Vector(list(contents(&mut rest)?, depth + 1)?),
         (17, 2) => Node::List(list(contents(&mut rest)?, depth + 1)?),
         (19, 2) => Node::Set(list(contents(&mut rest)?, depth + 1)?),
@@ -89,16 +91,8 @@ fn field<'a>(tag: u8, bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 /// Takes a length, and as many bytes.
 #[inline]
 fn contents<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(varint(bytes)?).ok()?;
+    let length = usize::try_from(take_varint(bytes)?).ok()?;
     bytes.split_off(..length)
-}
-
-#[inline]
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    match bytes.first()? {
-        ..0x80 => bytes.split_off_first().copied().map(u64::from),
-        _ => decode_varint(bytes).ok(),
-    }
 }
 
 #[cfg(test)]

@@ -213,15 +213,13 @@ mod tests {
     #[test]
     fn a_retry_delay_arrives_as_retry_info_and_as_pushback() {
         let overloaded = Error::new(Code::Overloaded, "busy");
-        for name in [RETRY_AFTER_MS, RETRY_AFTER_MS_ALIAS] {
-            let status = to_status(&overloaded.clone().with(name, 1250));
-            let details = RpcStatus::decode(status.details()).unwrap().details;
-            assert_eq!(details[2].type_url, RETRY_INFO_URL);
-            // 1 s and 250,000,000 ns.
-            assert_eq!(details[2].value[..], [0x0a, 7, 0x08, 1, 0x10, 0x80, 0xe5, 0x9a, 0x77]);
-            assert_eq!(status.metadata().get(PUSHBACK_TRAILER).unwrap(), "1250");
-            assert_eq!(retry_delay(&from_status(&status)), Some(Duration::from_millis(1250)));
-        }
+        let status = to_status(&overloaded.clone().with(RETRY_AFTER_MS, 1250));
+        let details = RpcStatus::decode(status.details()).unwrap().details;
+        assert_eq!(details[2].type_url, RETRY_INFO_URL);
+        // 1 s and 250,000,000 ns.
+        assert_eq!(details[2].value[..], [0x0a, 7, 0x08, 1, 0x10, 0x80, 0xe5, 0x9a, 0x77]);
+        assert_eq!(status.metadata().get(PUSHBACK_TRAILER).unwrap(), "1250");
+        assert_eq!(retry_delay(&from_status(&status)), Some(Duration::from_millis(1250)));
         let status = to_status(&overloaded.with(RETRY_AFTER_MS, "soon"));
         assert_eq!(RpcStatus::decode(status.details()).unwrap().details.len(), 2);
         assert!(status.metadata().is_empty());

@@ -567,7 +567,9 @@ pub mod access_service_server {
         async fn who_am_i(
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
-        ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Applies all changes or none. Repeating a request that succeeded has no further effect. Fails with ACCESS_WIDENED if
         /// the changes would lift a policy that the request does not name.
         async fn update_access(
@@ -576,7 +578,9 @@ pub mod access_service_server {
         ) -> std::result::Result<
             tonic::Response<super::UpdateAccessResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Lists the keys, the grants and the revoked certificates.
         async fn list_access(
             &self,
@@ -584,7 +588,9 @@ pub mod access_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ListAccessResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Explains what a principal can read and write in a database. Served by peer servers.
         async fn check_access(
             &self,
@@ -592,7 +598,9 @@ pub mod access_service_server {
         ) -> std::result::Result<
             tonic::Response<super::CheckAccessResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Shows and changes who can access what. Peer servers forward UpdateAccess and ListAccess to the transactors.
     #[derive(Debug)]
@@ -1288,7 +1296,9 @@ pub mod database_service_server {
         ) -> std::result::Result<
             tonic::Response<super::CreateDatabaseResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Deletes a database. A cluster first tries to index it, for at most 10 seconds, so that the deletion can be undone.
         async fn delete_database(
             &self,
@@ -1296,7 +1306,9 @@ pub mod database_service_server {
         ) -> std::result::Result<
             tonic::Response<super::DeleteDatabaseResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Lists the databases.
         async fn list_databases(
             &self,
@@ -1304,18 +1316,24 @@ pub mod database_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ListDatabasesResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the latest basis that the responding process has.
         async fn basis(
             &self,
             request: tonic::Request<super::BasisRequest>,
-        ) -> std::result::Result<tonic::Response<super::BasisResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BasisResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Waits until the responding process has reached `t` or, if `t` is unset, has every transaction that was acknowledged
         /// before the call.
         async fn sync(
             &self,
             request: tonic::Request<super::SyncRequest>,
-        ) -> std::result::Result<tonic::Response<super::SyncResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SyncResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Creates, deletes and describes databases.
     #[derive(Debug)]
@@ -2611,7 +2629,9 @@ pub mod admin_service_server {
         async fn status(
             &self,
             request: tonic::Request<super::StatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Transfers leadership to another voter.
         async fn transfer_leader(
             &self,
@@ -2619,7 +2639,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Adds a member as a learner and returns immediately. The member catches up in the background.
         async fn add_member(
             &self,
@@ -2627,7 +2649,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::AddMemberResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Waits until a learner has caught up, then promotes it to a voter.
         async fn promote_member(
             &self,
@@ -2635,7 +2659,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::PromoteMemberResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Removes a member from the cluster.
         async fn remove_member(
             &self,
@@ -2643,7 +2669,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::RemoveMemberResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Replaces a member that lost its data directory with a process that has a new one, and brings that process up to
         /// date.
         async fn replace_member(
@@ -2652,7 +2680,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ReplaceMemberResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Publishes an index of everything that a database has committed so far. A backup copies this index.
         async fn checkpoint(
             &self,
@@ -2660,7 +2690,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::CheckpointResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Creates a database from a root whose segments are already in the cluster. From that point on, the new database has
         /// its own history.
         async fn restore_database(
@@ -2669,7 +2701,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::RestoreDatabaseResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Deletes unreferenced segments from all stores of the cluster. Garbage collection also runs automatically.
         async fn collect_garbage(
             &self,
@@ -2677,7 +2711,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::CollectGarbageResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the log level, after changing it if requested. A change lasts until the process restarts.
         async fn log_level(
             &self,
@@ -2685,7 +2721,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::LogLevelResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Raises the cluster version to the latest that the leader supports, if every member and connected peer supports it
         /// too. From then on, older processes are rejected and a rollback is not possible.
         async fn finalize_upgrade(
@@ -2694,7 +2732,9 @@ pub mod admin_service_server {
         ) -> std::result::Result<
             tonic::Response<super::FinalizeUpgradeResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Administers a cluster.
     #[derive(Debug)]
@@ -3544,7 +3584,9 @@ pub mod activity_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ListQueriesResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Stops a query or a transaction. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it. A
         /// transaction that gets this error is not committed.
         async fn cancel_query(
@@ -3553,7 +3595,9 @@ pub mod activity_service_server {
         ) -> std::result::Result<
             tonic::Response<super::CancelQueryResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns statistics of finished queries, by shape.
         async fn query_stats(
             &self,
@@ -3561,7 +3605,9 @@ pub mod activity_service_server {
         ) -> std::result::Result<
             tonic::Response<super::QueryStatsResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Discards the statistics of the databases that the caller administers.
         async fn reset_query_stats(
             &self,
@@ -3569,7 +3615,9 @@ pub mod activity_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ResetQueryStatsResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the size and the load of the databases that the caller administers. Each server reports up to 100 bytes and
         /// the name for each database, so a client with many databases must raise its maximum message size.
         async fn list_usage(
@@ -5063,9 +5111,6 @@ pub struct ResultHeader {
     /// Identifies the result. It is the same for all parts of one result.
     #[prost(bytes = "bytes", tag = "7")]
     pub cursor_id: ::prost::bytes::Bytes,
-    /// The message and the hint of each of `warning_details`. Servers up to 0.2.0 set only this field.
-    #[prost(string, repeated, tag = "8")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Likely mistakes that are known before the query runs, such as the comparison of an instant with a string. Those
     /// that depend on the data are in `Chunk.warnings`.
     #[prost(message, repeated, tag = "9")]
@@ -5624,18 +5669,17 @@ pub mod feed_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with FeedServiceServer.
     #[async_trait]
     pub trait FeedService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Subscribe method.
-        type SubscribeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SubscribeResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
         /// Subscribes to any set of databases on one stream. The first request must be `start`. Later requests are `ack` or
         /// `resume`.
         async fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::SubscribeResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Streams committed transactions to subscribers.
     #[derive(Debug)]
@@ -5722,7 +5766,7 @@ pub mod feed_service_server {
                     > tonic::server::StreamingService<super::SubscribeRequest>
                     for SubscribeSvc<T> {
                         type Response = super::SubscribeResponse;
-                        type ResponseStream = T::SubscribeStream;
+                        type ResponseStream = BoxStream<super::SubscribeResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -5939,40 +5983,6 @@ pub mod read_response {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NextRequest {
-    /// The original request, unchanged except for `options.resume_token`. The token gives the position, and is empty for
-    /// the first chunk.
-    #[prost(oneof = "next_request::Request", tags = "1, 2, 3, 4")]
-    pub request: ::core::option::Option<next_request::Request>,
-}
-/// Nested message and enum types in `NextRequest`.
-pub mod next_request {
-    /// The original request, unchanged except for `options.resume_token`. The token gives the position, and is empty for
-    /// the first chunk.
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Request {
-        #[prost(message, tag = "1")]
-        Query(super::QueryRequest),
-        #[prost(message, tag = "2")]
-        Datoms(super::DatomsRequest),
-        #[prost(message, tag = "3")]
-        Log(super::LogRequest),
-        #[prost(message, tag = "4")]
-        IndexPull(super::IndexPullRequest),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NextResponse {
-    /// Set only with the first chunk.
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResultHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub chunk: ::core::option::Option<Chunk>,
-    /// Set only with the last chunk.
-    #[prost(message, optional, tag = "3")]
-    pub trailer: ::core::option::Option<ResultTrailer>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainRequest {
     /// The request as it would be sent to Query. Its offset, limit and timeout apply if the query is run.
     #[prost(message, optional, tag = "1")]
@@ -6063,27 +6073,6 @@ pub struct SpeculateResponse {
     /// The next `TransactionState.token`, if the read was part of a transaction.
     #[prost(bytes = "bytes", tag = "4")]
     pub transaction_token: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WithRequest {
-    /// The database value, including the speculative transactions.
-    #[prost(message, optional, tag = "1")]
-    pub database: ::core::option::Option<DatabaseValue>,
-    /// The timeout of the request, in milliseconds.
-    #[prost(uint32, tag = "2")]
-    pub timeout_ms: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WithResponse {
-    /// The incarnation of the database (16 bytes).
-    #[prost(bytes = "bytes", tag = "1")]
-    pub incarnation: ::prost::bytes::Bytes,
-    /// The basis t before the first speculative transaction.
-    #[prost(uint64, tag = "2")]
-    pub basis_t: u64,
-    /// One report per transaction. `lineage` is not set.
-    #[prost(message, repeated, tag = "3")]
-    pub reports: ::prost::alloc::vec::Vec<TransactionReport>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DatomsRequest {
@@ -6521,28 +6510,6 @@ pub mod query_service_client {
                 .insert(GrpcMethod::new("annals.v1.QueryService", "Read"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Equivalent to ReadChunk.
-        pub async fn next(
-            &mut self,
-            request: impl tonic::IntoRequest<super::NextRequest>,
-        ) -> std::result::Result<tonic::Response<super::NextResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.QueryService/Next",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.QueryService", "Next"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Returns the plan of a query instead of its rows. With `analyze`, also runs the query and returns execution
         /// statistics.
         pub async fn explain(
@@ -6614,28 +6581,6 @@ pub mod query_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("annals.v1.QueryService", "Speculate"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Equivalent to Speculate.
-        pub async fn with(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WithRequest>,
-        ) -> std::result::Result<tonic::Response<super::WithResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.QueryService/With",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.QueryService", "With"));
             self.inner.unary(req, path, codec).await
         }
         /// Streams the datoms of an index, in index order.
@@ -6777,17 +6722,16 @@ pub mod query_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with QueryServiceServer.
     #[async_trait]
     pub trait QueryService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Query method.
-        type QueryStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::QueryResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
         /// Runs a Datalog query. The stream consists of a header, chunks and a trailer. Closing the stream cancels the query.
         async fn query(
             &self,
             request: tonic::Request<super::QueryRequest>,
-        ) -> std::result::Result<tonic::Response<Self::QueryStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::QueryResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns one chunk of a result per call, without streaming. Any peer can continue any result. The peer that returned
         /// the previous chunk keeps the cursor for 20 seconds and prefetches the next chunk.
         async fn read_chunk(
@@ -6796,35 +6740,38 @@ pub mod query_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ReadChunkResponse>,
             tonic::Status,
-        >;
-        /// Server streaming response type for the Read method.
-        type ReadStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ReadResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Streams the result of a query, datom scan, log read or index pull. All of them use one response type, so a client
         /// needs only one handler.
         async fn read(
             &self,
             request: tonic::Request<super::ReadRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
-        /// Equivalent to ReadChunk.
-        async fn next(
-            &self,
-            request: tonic::Request<super::NextRequest>,
-        ) -> std::result::Result<tonic::Response<super::NextResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::ReadResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the plan of a query instead of its rows. With `analyze`, also runs the query and returns execution
         /// statistics.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Applies a pull pattern to entities.
         async fn pull(
             &self,
             request: tonic::Request<super::PullRequest>,
-        ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the reports of the speculative transactions in a database value. Nothing is written.
         async fn speculate(
             &self,
@@ -6832,55 +6779,56 @@ pub mod query_service_server {
         ) -> std::result::Result<
             tonic::Response<super::SpeculateResponse>,
             tonic::Status,
-        >;
-        /// Equivalent to Speculate.
-        async fn with(
-            &self,
-            request: tonic::Request<super::WithRequest>,
-        ) -> std::result::Result<tonic::Response<super::WithResponse>, tonic::Status>;
-        /// Server streaming response type for the Datoms method.
-        type DatomsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::DatomsResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Streams the datoms of an index, in index order.
         async fn datoms(
             &self,
             request: tonic::Request<super::DatomsRequest>,
-        ) -> std::result::Result<tonic::Response<Self::DatomsStream>, tonic::Status>;
-        /// Server streaming response type for the Log method.
-        type LogStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::LogResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::DatomsResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Streams datoms by transaction, oldest first.
         async fn log(
             &self,
             request: tonic::Request<super::LogRequest>,
-        ) -> std::result::Result<tonic::Response<Self::LogStream>, tonic::Status>;
-        /// Server streaming response type for the IndexPull method.
-        type IndexPullStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::IndexPullResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::LogResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Scans an index and applies a pull pattern to each entity.
         async fn index_pull(
             &self,
             request: tonic::Request<super::IndexPullRequest>,
-        ) -> std::result::Result<tonic::Response<Self::IndexPullStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::IndexPullResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns entities as maps, with all attributes or only the requested ones.
         async fn entity(
             &self,
             request: tonic::Request<super::EntityRequest>,
-        ) -> std::result::Result<tonic::Response<super::EntityResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::EntityResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns datom counts by attribute. The counts are exact, so this reads the whole index.
         async fn db_stats(
             &self,
             request: tonic::Request<super::DbStatsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DbStatsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DbStatsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Reads databases.
     #[derive(Debug)]
@@ -6967,7 +6915,7 @@ pub mod query_service_server {
                     > tonic::server::ServerStreamingService<super::QueryRequest>
                     for QuerySvc<T> {
                         type Response = super::QueryResponse;
-                        type ResponseStream = T::QueryStream;
+                        type ResponseStream = BoxStream<super::QueryResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -7058,7 +7006,7 @@ pub mod query_service_server {
                     > tonic::server::ServerStreamingService<super::ReadRequest>
                     for ReadSvc<T> {
                         type Response = super::ReadResponse;
-                        type ResponseStream = T::ReadStream;
+                        type ResponseStream = BoxStream<super::ReadResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -7092,49 +7040,6 @@ pub mod query_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.QueryService/Next" => {
-                    #[allow(non_camel_case_types)]
-                    struct NextSvc<T: QueryService>(pub Arc<T>);
-                    impl<T: QueryService> tonic::server::UnaryService<super::NextRequest>
-                    for NextSvc<T> {
-                        type Response = super::NextResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::NextRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueryService>::next(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = NextSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7272,49 +7177,6 @@ pub mod query_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/annals.v1.QueryService/With" => {
-                    #[allow(non_camel_case_types)]
-                    struct WithSvc<T: QueryService>(pub Arc<T>);
-                    impl<T: QueryService> tonic::server::UnaryService<super::WithRequest>
-                    for WithSvc<T> {
-                        type Response = super::WithResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WithRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueryService>::with(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WithSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/annals.v1.QueryService/Datoms" => {
                     #[allow(non_camel_case_types)]
                     struct DatomsSvc<T: QueryService>(pub Arc<T>);
@@ -7323,7 +7185,7 @@ pub mod query_service_server {
                     > tonic::server::ServerStreamingService<super::DatomsRequest>
                     for DatomsSvc<T> {
                         type Response = super::DatomsResponse;
-                        type ResponseStream = T::DatomsStream;
+                        type ResponseStream = BoxStream<super::DatomsResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -7369,7 +7231,7 @@ pub mod query_service_server {
                     > tonic::server::ServerStreamingService<super::LogRequest>
                     for LogSvc<T> {
                         type Response = super::LogResponse;
-                        type ResponseStream = T::LogStream;
+                        type ResponseStream = BoxStream<super::LogResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -7415,7 +7277,7 @@ pub mod query_service_server {
                     > tonic::server::ServerStreamingService<super::IndexPullRequest>
                     for IndexPullSvc<T> {
                         type Response = super::IndexPullResponse;
-                        type ResponseStream = T::IndexPullStream;
+                        type ResponseStream = BoxStream<super::IndexPullResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -8104,12 +7966,6 @@ pub mod live_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LiveServiceServer.
     #[async_trait]
     pub trait LiveService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Live method.
-        type LiveStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::LiveResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
         /// Opens a live stream, which carries any number of subscriptions and transactions. The server sends *updates*. An
         /// update consists of one or more responses, the last of which has `advance`. Apply an update as a whole, and discard
         /// one that is incomplete when the call ends. After each update, every subscription equals its query at
@@ -8122,18 +7978,22 @@ pub mod live_service_server {
         async fn live(
             &self,
             request: tonic::Request<tonic::Streaming<super::LiveRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::LiveStream>, tonic::Status>;
-        /// Server streaming response type for the Follow method.
-        type FollowStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::FollowResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::LiveResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced.
         async fn follow(
             &self,
             request: tonic::Request<super::FollowRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FollowStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::FollowResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Evaluates a subscription once, and reports its plan, what it watches and what a change costs.
         async fn explain_subscription(
             &self,
@@ -8141,7 +8001,9 @@ pub mod live_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ExplainSubscriptionResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Streams the changes of one database.
     #[derive(Debug)]
@@ -8228,7 +8090,7 @@ pub mod live_service_server {
                     > tonic::server::StreamingService<super::LiveRequest>
                     for LiveSvc<T> {
                         type Response = super::LiveResponse;
-                        type ResponseStream = T::LiveStream;
+                        type ResponseStream = BoxStream<super::LiveResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -8274,7 +8136,7 @@ pub mod live_service_server {
                     > tonic::server::ServerStreamingService<super::FollowRequest>
                     for FollowSvc<T> {
                         type Response = super::FollowResponse;
-                        type ResponseStream = T::FollowStream;
+                        type ResponseStream = BoxStream<super::FollowResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -8588,7 +8450,10 @@ pub mod multiplex_service_server {
         async fn multiplex(
             &self,
             request: tonic::Request<tonic::Streaming<super::MultiplexRequest>>,
-        ) -> std::result::Result<tonic::Response<BoxStream<super::MultiplexResponse>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::MultiplexResponse>>,
+            tonic::Status,
+        > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
@@ -9428,25 +9293,23 @@ pub mod raft_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServiceServer.
     #[async_trait]
     pub trait RaftService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the AppendEntries method.
-        type AppendEntriesStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::AppendEntriesResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
         /// Replicates log entries. Each request gets one response, in order. A request that cannot be decoded ends the stream.
         async fn append_entries(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendEntriesRequest>>,
         ) -> std::result::Result<
-            tonic::Response<Self::AppendEntriesStream>,
+            tonic::Response<BoxStream<super::AppendEntriesResponse>>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Requests a vote or a pre-vote.
         async fn vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
-        ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Sends a snapshot of the state machine to a member.
         async fn install_snapshot(
             &self,
@@ -9454,7 +9317,9 @@ pub mod raft_service_server {
         ) -> std::result::Result<
             tonic::Response<super::InstallSnapshotResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Transfers leadership. The leader sends this to the voter that should succeed it.
         async fn hand_over(
             &self,
@@ -9462,7 +9327,9 @@ pub mod raft_service_server {
         ) -> std::result::Result<
             tonic::Response<super::HandOverResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Confirms leadership for a linearizable read, and returns the commit index that a follower must apply first.
         async fn read_index(
             &self,
@@ -9470,18 +9337,24 @@ pub mod raft_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ReadIndexResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
         /// the group, and then regularly to compare its health with that of the others.
         async fn greet(
             &self,
             request: tonic::Request<super::GreetRequest>,
-        ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Admits a member with a new data directory to a group. From then on, that member responds to Raft requests.
         async fn admit(
             &self,
             request: tonic::Request<super::AdmitRequest>,
-        ) -> std::result::Result<tonic::Response<super::AdmitResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::AdmitResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// The Raft protocol, and the admission of members to a group.
     #[derive(Debug)]
@@ -9568,7 +9441,7 @@ pub mod raft_service_server {
                     > tonic::server::StreamingService<super::AppendEntriesRequest>
                     for AppendEntriesSvc<T> {
                         type Response = super::AppendEntriesResponse;
-                        type ResponseStream = T::AppendEntriesStream;
+                        type ResponseStream = BoxStream<super::AppendEntriesResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -10358,22 +10231,23 @@ pub mod segment_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SegmentServiceServer.
     #[async_trait]
     pub trait SegmentService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Fetch method.
-        type FetchStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::FetchResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
         /// Fetches segments by hash. Each hash gets one response, in any order.
         async fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FetchStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::FetchResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Writes segments to this node's store.
         async fn keep(
             &self,
             request: tonic::Request<tonic::Streaming<super::KeepRequest>>,
-        ) -> std::result::Result<tonic::Response<super::KeepResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::KeepResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Advances a database to the root of a bulk load, whose segments were written with Keep. Fails with TX_CONFLICT
         /// unless the previous root of that root is the latest one of the database, and covers all of its transactions.
         async fn load(
@@ -10387,19 +10261,20 @@ pub mod segment_service_server {
         async fn hold(
             &self,
             request: tonic::Request<super::HoldRequest>,
-        ) -> std::result::Result<tonic::Response<super::HoldResponse>, tonic::Status>;
-        /// Server streaming response type for the BuildIndex method.
-        type BuildIndexStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::BuildIndexResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        ) -> std::result::Result<tonic::Response<super::HoldResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Makes this member build an index on behalf of the leader. Streams progress periodically. The last response contains
         /// the new root, and is sent when all of its segments are durable on this member.
         async fn build_index(
             &self,
             request: tonic::Request<super::BuildIndexRequest>,
-        ) -> std::result::Result<tonic::Response<Self::BuildIndexStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::BuildIndexResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the transactions that this member has committed after a position. Used by continuous backups.
         async fn read_tail(
             &self,
@@ -10407,7 +10282,9 @@ pub mod segment_service_server {
         ) -> std::result::Result<
             tonic::Response<super::ReadTailResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Reports superseded roots that subscribers of another member still read, so that this member does not
         /// garbage-collect them.
         async fn renew_leases(
@@ -10416,7 +10293,9 @@ pub mod segment_service_server {
         ) -> std::result::Result<
             tonic::Response<super::RenewLeasesResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Reports the segments that a server reads most, or requests those of the servers of its kind, to warm its cache.
         /// Requires the role `node`.
         async fn share_hot_segments(
@@ -10514,7 +10393,7 @@ pub mod segment_service_server {
                     > tonic::server::ServerStreamingService<super::FetchRequest>
                     for FetchSvc<T> {
                         type Response = super::FetchResponse;
-                        type ResponseStream = T::FetchStream;
+                        type ResponseStream = BoxStream<super::FetchResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -10693,7 +10572,7 @@ pub mod segment_service_server {
                     > tonic::server::ServerStreamingService<super::BuildIndexRequest>
                     for BuildIndexSvc<T> {
                         type Response = super::BuildIndexResponse;
-                        type ResponseStream = T::BuildIndexStream;
+                        type ResponseStream = BoxStream<super::BuildIndexResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -11304,7 +11183,9 @@ pub mod transact_service_server {
         ) -> std::result::Result<
             tonic::Response<super::TransactResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns whether the transaction with a given id has been committed.
         async fn tx_status(
             &self,
@@ -11312,13 +11193,9 @@ pub mod transact_service_server {
         ) -> std::result::Result<
             tonic::Response<super::TxStatusResponse>,
             tonic::Status,
-        >;
-        /// Server streaming response type for the TransactStream method.
-        type TransactStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::TransactStreamResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Commits a pipeline of transactions in the order in which they are sent. Each transaction gets one response when it
         /// is committed, in the same order.
         ///
@@ -11330,15 +11207,11 @@ pub mod transact_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::TransactStreamRequest>>,
         ) -> std::result::Result<
-            tonic::Response<Self::TransactStreamStream>,
+            tonic::Response<BoxStream<super::TransactStreamResponse>>,
             tonic::Status,
-        >;
-        /// Server streaming response type for the TransactMany method.
-        type TransactManyStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::TransactManyResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Commits independent transactions, each as if by a separate Transact call but with much less overhead. Each outcome
         /// is returned as soon as it is known, in any order. If the call ends, resend the transactions without an outcome on a
         /// new call, with the same ids and with `resent`.
@@ -11346,9 +11219,11 @@ pub mod transact_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::TransactManyRequest>>,
         ) -> std::result::Result<
-            tonic::Response<Self::TransactManyStream>,
+            tonic::Response<BoxStream<super::TransactManyResponse>>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Commits transactions.
     #[derive(Debug)]
@@ -11525,7 +11400,7 @@ pub mod transact_service_server {
                     > tonic::server::StreamingService<super::TransactStreamRequest>
                     for TransactStreamSvc<T> {
                         type Response = super::TransactStreamResponse;
-                        type ResponseStream = T::TransactStreamStream;
+                        type ResponseStream = BoxStream<super::TransactStreamResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -11574,7 +11449,7 @@ pub mod transact_service_server {
                     > tonic::server::StreamingService<super::TransactManyRequest>
                     for TransactManySvc<T> {
                         type Response = super::TransactManyResponse;
-                        type ResponseStream = T::TransactManyStream;
+                        type ResponseStream = BoxStream<super::TransactManyResponse>;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,

@@ -7,10 +7,10 @@ use annals_edn::{Edn, read_one};
 use annals_formats::instant_text;
 use annals_formats::transit::{self, Encoding};
 use anyhow::{Context, Result};
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, Version};
-use ring::digest::{SHA256, digest};
-use ring::hmac;
 
 use super::connection::{HttpConnection, LOOPBACK};
 use super::{KEY, SECRET};

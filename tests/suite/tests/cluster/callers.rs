@@ -30,9 +30,6 @@ fn echo(caller: Result<Caller, Error>) -> Status {
 
 #[tonic::async_trait]
 impl TransactService for EchoCaller {
-    type TransactStreamStream = BoxStream<v1::TransactStreamResponse>;
-    type TransactManyStream = Outcomes;
-
     async fn transact(
         &self,
         request: Request<v1::TransactRequest>,
@@ -70,7 +67,7 @@ impl TransactService for EchoCaller {
     async fn transact_stream(
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Result<Response<Self::TransactStreamStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::TransactStreamResponse>>, Status> {
         Err(echo(Caller::of(&request)))
     }
 }
@@ -78,12 +75,10 @@ impl TransactService for EchoCaller {
 /// Confirms that there are no access rules, without which a peer server accepts no client.
 #[tonic::async_trait]
 impl FeedService for EchoCaller {
-    type SubscribeStream = BoxStream<v1::SubscribeResponse>;
-
     async fn subscribe(
         &self,
         _: Request<Streaming<v1::SubscribeRequest>>,
-    ) -> Result<Response<Self::SubscribeStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::SubscribeResponse>>, Status> {
         let rules = v1::AccessRules { cluster_version: 1, ..Default::default() };
         let heartbeat = v1::FeedHeartbeat { silence_ms: Some(0), ..Default::default() };
         let messages = [FeedMessage::Access(rules), FeedMessage::Heartbeat(heartbeat)];

@@ -6,7 +6,7 @@ use annals_client::{Bearer, Client, Code, Profile};
 use annals_edn::Error;
 use annals_peer::{Peer, Selection};
 use annals_store::Store;
-use annals_suite::harness::{Folder, Signal, accept, errors, eventually, files, signal, wait_until};
+use annals_suite::harness::{Folder, Signal, accept, eventually, files, signal, wait_until};
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::{from_status, v1};
@@ -50,29 +50,23 @@ fn data_format(folder: &Folder) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
+async fn an_old_cluster_gets_version_5_automatically_and_the_latest_on_request() {
     let folder = Folder::empty();
     copy(&home().join("format-4/killed"), folder.path()).expect("the frozen data is there");
     let dev = folder.dev(&[]);
     let client = folder.client();
+    client.transact("young", crate::references::NOTES).await.expect("checked references");
+    let kept = create_key(&client, "kept").await.expect("a key");
     let status = client.status().await.expect("the status");
     let supported = status.members.iter().chain(&status.peers).map(|process| process.supported_version);
-    assert_eq!((status.cluster_version, supported.collect()), (1, vec![6, 6]));
-    let error = create_key(&client, "early").await.expect_err("no rules yet");
-    assert_eq!((error.code(), data_format(&folder)), (Code::ClusterVersion, Some(2)));
-
-    let declare = async || {
-        client.transact("young", crate::references::NOTES).await.map(drop).map_err(|error| error.code())
-    };
-    assert_eq!(declare().await, Err(Code::ClusterVersion));
+    assert_eq!((status.cluster_version, supported.collect()), (5, vec![6, 6]));
+    wait_until("0.3.0 can still open the directory", || data_format(&folder) == Some(6));
 
     for changed in [true, false] {
         let finalized = client.finalize_upgrade().await.expect("every process supports it");
         assert_eq!(finalized, v1::FinalizeUpgradeResponse { cluster_version: 6, changed });
     }
     wait_until("the directory is marked", || data_format(&folder) == Some(7));
-    assert_eq!(declare().await, Ok(()));
-    let kept = create_key(&client, "kept").await.expect("a key");
     let revoked = create_key(&client, "revoked").await.expect("a key");
     assert_eq!(create_key(&client, "kept").await.expect_err("taken").code(), Code::AccessExists);
     client.update_access(vec![Change::RevokeKey("revoked".into())]).await.expect("a revocation");
@@ -157,15 +151,12 @@ async fn an_embedded_peer_of_some_databases_follows_the_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn levels_of_transaction_ids_are_restored_only_once_the_cluster_is_finalized() {
+async fn levels_of_transaction_ids_are_restored_into_an_upgraded_cluster() {
     let folder = Folder::empty();
     copy(&home().join("format-10/stopped"), folder.path()).expect("the frozen data is there");
     let (_dev, backup) = (folder.dev(&[]), folder.file("backup"));
     copy(&home().join("id-levels"), &PathBuf::from(&backup)).expect("the frozen backup is there");
-    let restore = ["restore", &backup, "orders"];
-    assert!(errors(&folder.output(&restore)).contains(Code::ClusterVersion.as_str()));
-    folder.client().finalize_upgrade().await.expect("every process supports it");
-    folder.ok(&restore);
+    folder.ok(&["restore", &backup, "orders"]);
     let count = "[:find (count ?id) . :where [_ :annals.tx/id ?id]]";
     assert_eq!(folder.ok(&["query", "orders", count]).trim(), "172");
 }

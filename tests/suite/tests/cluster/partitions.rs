@@ -10,7 +10,6 @@ use annals_peer_server::{Config, PeerServer};
 use annals_suite::harness::{
     Folder, PATIENCE, Process, Signal, annals, free_addresses, http_get, metric, signal,
 };
-use annals_transport::server::Outcomes;
 use annals_transport::{Authority, Channel, Identity, Limits, Routes, Server, TlsFiles, TlsIdentity};
 use annals_wire::error::RETRY_AFTER_MS;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
@@ -19,8 +18,7 @@ use annals_wire::v1::transact_service_server::{TransactService, TransactServiceS
 use annals_wire::{from_status, to_status, v1};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use crate::load::{self, DATABASE};
 use crate::wire::channel;
@@ -163,9 +161,6 @@ type Reply<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl TransactService for Overloaded {
-    type TransactStreamStream = BoxStream<v1::TransactStreamResponse>;
-    type TransactManyStream = Outcomes;
-
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         let mut attempts = self.1.lock().expect("no holder panics");
         attempts.push(Instant::now());
@@ -173,21 +168,6 @@ impl TransactService for Overloaded {
         let error = Error::new(code, "busy").with(RETRY_AFTER_MS, self.0.as_millis());
         let is_final = code == Code::CasFailed && request.get_ref().resent;
         Err(to_status(&if is_final { annals_wire::as_final(error) } else { error }))
-    }
-
-    async fn transact_many(&self, _: Request<Streaming<v1::TransactManyRequest>>) -> Reply<Outcomes> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn tx_status(&self, _: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn transact_stream(
-        &self,
-        _: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Reply<Self::TransactStreamStream> {
-        Err(Status::unimplemented(""))
     }
 }
 

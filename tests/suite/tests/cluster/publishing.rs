@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use annals_db::segment::{Hash, Segment};
 use annals_suite::harness::{Cli, Folder, errors, one_line, printed, wait_until};
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
-use ring::hmac;
 
 const KEY: [u8; 16] = [7; 16];
 const SCHEMA: &str = "[{:db/ident :name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]";

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use annals_client::Code;
-use annals_suite::harness::{Folder, PATIENCE, errors, files, wait_until};
+use annals_suite::harness::{Folder, PATIENCE, files, wait_until};
 
 use crate::compatibility::{copy, home};
 
@@ -18,7 +17,7 @@ fn roots_with_words(directory: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_stores_word_indexes_only_once_it_is_finalized() {
+async fn an_upgraded_cluster_stores_and_restores_word_indexes() {
     let folder = Folder::empty();
     copy(&home().join("format-6/stopped"), folder.path()).expect("the frozen data is there");
     let _dev = folder.dev(&[]);
@@ -28,23 +27,13 @@ async fn a_cluster_stores_word_indexes_only_once_it_is_finalized() {
         commit(data).await;
     }
     client.checkpoint("things", PATIENCE).await.expect("an index job");
-    assert_eq!(
-        (roots_with_words(&store), folder.ok(&["query", "things", FOXES]).trim()),
-        (0, r#"["red fox"]"#)
-    );
+    wait_until("a job has indexed the existing texts", || roots_with_words(&store) > 0);
+    assert_eq!(folder.ok(&["query", "things", FOXES]).trim(), r#"["red fox"]"#);
 
     let (frozen, backup) = (folder.file("frozen"), folder.file("backup"));
     copy(&home().join("word-index"), Path::new(&frozen)).expect("the frozen store is there");
     folder.store(&frozen).ok(&["backup", "docs", &backup]);
-    let restore = ["restore", &backup, "docs"];
-    assert!(errors(&folder.output(&restore)).contains(Code::ClusterVersion.as_str()));
-
-    client.finalize_upgrade().await.expect("every process supports it");
-    let before = roots_with_words(&store);
-    commit(r#"[{:doc/text "grey dog"}]"#).await;
-    wait_until("a job has indexed the existing texts", || roots_with_words(&store) > before);
-    assert_eq!(folder.ok(&["query", "things", FOXES]).trim(), r#"["red fox"]"#);
-    folder.ok(&restore);
+    folder.ok(&["restore", &backup, "docs"]);
     assert_eq!(folder.ok(&["query", "docs", FOXES]).trim(), r#"["fox in a café"]"#);
 }
 

@@ -1,11 +1,11 @@
-//! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last releases of
-//! cluster versions 4, 3, 2 and 1. tests/upgrade/run builds those releases and runs these tests.
+//! A rolling upgrade from the previous release, its rollback and its finalization, under write load. tests/upgrade/run
+//! builds that release and runs this test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use annals_client::{Client, Code, Read, Row};
-use annals_suite::harness::{Folder, Process, annals, errors, eventually, skip_test, wait_until};
+use annals_suite::harness::{Folder, Process, annals, eventually, skip_test, wait_until};
 use annals_wire::v1;
 
 use crate::finalizing::{create_key, everywhere, servers};
@@ -20,15 +20,6 @@ struct Cluster {
     processes: [Option<Process>; 5],
     client: Client,
     folder: Folder,
-}
-
-/// The binary that `variable` names. Without one, the test is reported as skipped.
-fn release_binary(variable: &str) -> Option<PathBuf> {
-    let binary = std::env::var_os(variable).map(PathBuf::from);
-    if binary.is_none() {
-        skip_test(&format!("{variable} does not name an earlier release; run tests/upgrade/run"));
-    }
-    binary
 }
 
 fn launch(folder: &Folder, binary: &Path, server: &str) -> Process {
@@ -100,7 +91,7 @@ impl Cluster {
     /// The message with which finalization is rejected.
     async fn rejection(&self) -> String {
         let error = self.client.finalize_upgrade().await.expect_err("a process is too old or down");
-        assert!(matches!(error.code(), Code::ClusterVersion | Code::Unsupported), "{error}");
+        assert!(error.code() == Code::ClusterVersion, "{error}");
         error.message().to_owned()
     }
 
@@ -153,7 +144,7 @@ impl Cluster {
                 tx.transact(r#"[{:db/doc "outdated"}]"#)
             });
             let error = run.await.expect_err("it is not committed");
-            assert!(matches!(error.code().as_str(), "TX_CONFLICT" | "UNSUPPORTED"), "{error}");
+            assert_eq!(error.code(), Code::TransactionConflict, "{error}");
         }
     }
 
@@ -163,33 +154,14 @@ impl Cluster {
         load::assert_exactly_once(&acknowledged, &load::counts(&self.client).await);
     }
 
-    async fn upgrade_and_roll_back(&mut self, old: &Path, new: &Path) {
-        for at in 0..SERVERS.len() {
-            let rejection = self.rejection().await;
-            assert!(at < 3 || rejection.contains("peer peer-2 at"), "{rejection}");
-            self.restart(at, new).await;
-        }
-        let error = create_key(&self.client, "early").await.expect_err("not finalized");
-        assert_eq!(error.code(), Code::ClusterVersion);
-        self.index();
+    /// Finalizes a cluster whose servers all run `new`, and restarts them.
+    async fn finalize(&mut self, new: &Path) {
         let (token, rest) = self.token().await;
         self.stop(0);
         assert!(self.rejection().await.contains("is unreachable"));
-        for at in 0..SERVERS.len() {
-            self.restart(at, old).await;
-        }
-        assert_eq!(load::rows(self.read(&token).await).await, rest, "the old release reads the new token");
-    }
-
-    async fn finalize(&mut self, new: &Path) {
-        let (token, rest) = self.token().await;
-        // This time the peer servers are first, so that they follow old members.
-        for at in (0..SERVERS.len()).rev() {
-            self.rejection().await;
-            self.restart(at, new).await;
-        }
+        self.restart(0, new).await;
         assert!(self.client.finalize_upgrade().await.expect("all are upgraded").changed);
-        assert_eq!(load::rows(self.read(&token).await).await, rest, "the new release reads the old token");
+        assert_eq!(load::rows(self.read(&token).await).await, rest, "a token outlasts the finalization");
         let key = create_key(&self.client, "app").await.expect("a key");
         self.index();
         let leader = self.client.status().await.expect("the status").leader_id as usize - 1;
@@ -211,7 +183,7 @@ impl Cluster {
         self.launch(2, old);
         // The command must fail every time: an old process never becomes a member.
         let is_rejected =
-            || self.folder.fails("cluster replace 3", "").contains("supports cluster version 1");
+            || self.folder.fails("cluster replace 3", "").contains("supports cluster version 5");
         wait_until("the replacement is rejected", is_rejected);
         self.restart(2, new).await;
     }
@@ -219,68 +191,17 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_previous_release_is_upgraded_and_rolled_back_one_server_at_a_time() {
-    let Some(old) = release_binary("ANNALS_PREVIOUS") else { return };
-    upgrade_one_server_at_a_time(&old).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_version_4_is_upgraded_and_rolled_back_one_server_at_a_time() {
-    let Some(old) = release_binary("ANNALS_VERSION_4") else { return };
-    upgrade_one_server_at_a_time(&old).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_version_3_is_upgraded_and_rolled_back_one_server_at_a_time() {
-    let Some(old) = release_binary("ANNALS_VERSION_3") else { return };
-    upgrade_one_server_at_a_time(&old).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_version_2_is_upgraded_and_rolled_back_one_server_at_a_time() {
-    let Some(old) = release_binary("ANNALS_VERSION_2") else { return };
-    upgrade_one_server_at_a_time(&old).await;
-}
-
-#[tokio::test]
-async fn cluster_version_3_cannot_write_to_a_standalone_database_with_checked_references() {
-    let Some(old) = release_binary("ANNALS_VERSION_3") else { return };
-    let folder = Folder::empty();
-    let client = annalsdb::connect(&folder.file("store")).await.expect("a store");
-    folder.write("empty.edn", "[]");
-    let write = |name| {
-        let output =
-            folder.shell().command_of(&old, &["--store", "store", "transact", name, "empty.edn"]).output();
-        errors(&output.expect("it runs"))
+    let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
+        return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
     };
-    for name in ["plain", "checked"] {
-        client.create_database(name, Default::default(), false).await.expect("a database");
-    }
-    let t = client.transact("checked", crate::references::NOTES).await.expect("the schema").t;
-    assert!(write("checked").contains("FORMAT_UNSUPPORTED"), "with the rule in the log");
-    client.checkpoint("checked", annals_client::DEFAULT_TIMEOUT).await.expect("an index");
-    assert!(write("checked").contains("FORMAT_UNSUPPORTED"), "with the rule in the index");
-    assert_eq!(write("plain"), "");
-    assert_eq!(client.transact("checked", "[]").await.expect("it is intact").t, t + 1);
-}
-
-async fn upgrade_one_server_at_a_time(old: &Path) {
-    let (mut cluster, mut keys) = (Cluster::start(old).await, Vec::new());
-    let old_version = cluster.client.status().await.expect("the status").cluster_version;
+    let (mut cluster, mut keys) = (Cluster::start(&old).await, Vec::new());
     cluster.roll([0, 1, 2, 3, 4], annals(), &mut keys).await;
-    cluster.roll([0, 1, 2, 3, 4], old, &mut keys).await;
+    cluster.restart(4, &old).await;
+    let rejection = cluster.rejection().await;
+    assert!(rejection.contains("peer peer-2 at"), "{rejection}");
+    cluster.roll([0, 1, 2, 3, 4], &old, &mut keys).await;
     // This time the peer servers are first, so that they follow old members.
     cluster.roll([4, 3, 2, 1, 0], annals(), &mut keys).await;
-    let finalized = cluster.client.finalize_upgrade().await.expect("all are upgraded");
-    assert_eq!(finalized.changed, finalized.cluster_version > old_version);
-    cluster.await_writes().await;
-    cluster.assert_no_write_is_lost().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_from_cluster_version_1_can_be_rolled_back_until_it_is_finalized() {
-    let Some(old) = release_binary("ANNALS_VERSION_1") else { return };
-    let mut cluster = Cluster::start(&old).await;
-    cluster.upgrade_and_roll_back(&old, annals()).await;
     cluster.finalize(annals()).await;
     cluster.reject(&old, annals()).await;
     cluster.assert_no_write_is_lost().await;

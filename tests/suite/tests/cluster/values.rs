@@ -324,8 +324,9 @@ async fn untyped_values_take_the_types_of_their_attributes() {
         component_values: vec![untyped("v/bigdec"), price],
         ..Default::default()
     };
-    let next = v1::NextRequest { request: Some(v1::next_request::Request::Datoms(datoms)) };
-    let response = QueryServiceClient::new(program.channel.clone()).next(next).await.expect("components");
+    let next = v1::ReadChunkRequest { request: Some(v1::read_chunk_request::Request::Datoms(datoms)) };
+    let response =
+        QueryServiceClient::new(program.channel.clone()).read_chunk(next).await.expect("components");
     assert_eq!(response.into_inner().trailer.expect("one chunk").row_count, 1);
 
     let invalid = object(&[("v/instant", untyped("2026-02-30"))]);
@@ -345,8 +346,8 @@ async fn a_positional_input_is_read_by_its_place() {
         let inputs = inputs.iter().map(|input| v1::QueryInput { input: Some(input.clone()) }).collect();
         let request =
             v1::QueryRequest { query: query.into(), inputs, positional: true, ..Default::default() };
-        let next = v1::NextRequest { request: Some(v1::next_request::Request::Query(request)) };
-        let response = QueryServiceClient::new(program.channel.clone()).next(next).await;
+        let next = v1::ReadChunkRequest { request: Some(v1::read_chunk_request::Request::Query(request)) };
+        let response = QueryServiceClient::new(program.channel.clone()).read_chunk(next).await;
         let chunk =
             response.map_err(|status| from_status(&status).code())?.into_inner().chunk.expect("a row");
         Ok::<_, Code>(Rows::new(&chunk).expect("a chunk").row(0).expect("a row")[0].to_string())

@@ -3,7 +3,7 @@
 use annals_client::{Client, Edn, Read, Row, Walk};
 use annals_suite::harness::Folder;
 use annals_wire::v1;
-use annals_wire::v1::next_request::Request as Asked;
+use annals_wire::v1::read_chunk_request::Request as Asked;
 use annals_wire::v1::value::Kind;
 
 use crate::load::{self, DATABASE, ITEMS};
@@ -116,8 +116,9 @@ async fn by_rows(
         options.chunk_rows = sizes[call.min(1)];
         let mut request = request.clone();
         *options_of(&mut request) = options.clone();
-        let next = v1::NextRequest { request: Some(request) };
-        let response = peers[call % peers.len()].clone().next(next).await.expect("a chunk").into_inner();
+        let next = v1::ReadChunkRequest { request: Some(request) };
+        let response =
+            peers[call % peers.len()].clone().read_chunk(next).await.expect("a chunk").into_inner();
         if let Some(chunk) = response.chunk {
             let (read, size) = (rows_of(&chunk), options.chunk_rows as usize);
             assert!(
@@ -182,8 +183,8 @@ async fn a_value_has_the_same_type_next_to_nil() {
     let query = "[:find ?n ?x ?pair :order-by ?n
                   :where [?e :item/n ?n] (optional [?x :item/n ?n] [(even? ?n)] [(tuple ?n 1) ?pair])]";
     let request = v1::QueryRequest { query: query.to_owned(), ..request(load::fill(&client, 2).await) };
-    let next = v1::NextRequest { request: Some(Asked::Query(request)) };
-    let chunk = peers(&folder)[0].clone().next(next).await.expect("a result").into_inner().chunk;
+    let next = v1::ReadChunkRequest { request: Some(Asked::Query(request)) };
+    let chunk = peers(&folder)[0].clone().read_chunk(next).await.expect("a result").into_inner().chunk;
     let kinds = |column: &v1::Column| match &column.kind {
         Some(v1::column::Kind::Values(list)) => {
             Vec::from_iter(list.values.iter().flat_map(|it| it.kind.clone()))

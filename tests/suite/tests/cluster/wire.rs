@@ -8,9 +8,9 @@ use annals_edn::{Edn, read_one};
 use annals_suite::harness::Folder;
 use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
-use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::raft_service_client::RaftServiceClient;
+use annals_wire::v1::read_chunk_request::Request as Asked;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::{Rows, from_status, v1};
 
@@ -50,8 +50,6 @@ pub(crate) async fn running_reads(admin: &Client) -> Vec<v1::RunningQuery> {
 
 /// A client for the web listener, which has no TLS.
 pub(crate) fn http_client() -> reqwest::Client {
-    // Fails only if it is installed already.
-    let _ = annals_transport::crypto_provider().install_default();
     reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client")
 }
 
@@ -120,8 +118,8 @@ async fn chunk_by_chunk(peers: &[Peer], request: v1::QueryRequest) -> (Vec<Row>,
 pub(crate) async fn in_chunks(peers: &[Peer], mut request: Asked) -> (Vec<Row>, v1::ResultTrailer) {
     let mut rows = Vec::new();
     for (call, peer) in peers.iter().cycle().enumerate() {
-        let next = v1::NextRequest { request: Some(request.clone()) };
-        let response = peer.clone().next(next).await.expect("a chunk").into_inner();
+        let next = v1::ReadChunkRequest { request: Some(request.clone()) };
+        let response = peer.clone().read_chunk(next).await.expect("a chunk").into_inner();
         if let Some(chunk) = response.chunk {
             rows.extend(rows_of(&chunk));
             options_of(&mut request).resume_token = chunk.resume_token;
@@ -152,14 +150,18 @@ async fn a_token_is_of_one_request_and_one_database() {
     let profile = folder.profile();
     let mut peer = QueryServiceClient::new(channel(&profile, &profile.endpoints[0]));
     let mut asked = request(t);
-    let first =
-        peer.next(v1::NextRequest { request: Some(Asked::Query(asked.clone())) }).await.expect("a chunk");
+    let first = peer
+        .read_chunk(v1::ReadChunkRequest { request: Some(Asked::Query(asked.clone())) })
+        .await
+        .expect("a chunk");
     let token = first.into_inner().chunk.expect("there are rows").resume_token;
     asked.options.as_mut().expect("made with options").resume_token = token;
 
     let other = v1::QueryRequest { query: "[:find ?e :where [?e :item/n _]]".to_string(), ..asked.clone() };
-    let refused =
-        peer.next(v1::NextRequest { request: Some(Asked::Query(other)) }).await.expect_err("refused");
+    let refused = peer
+        .read_chunk(v1::ReadChunkRequest { request: Some(Asked::Query(other)) })
+        .await
+        .expect_err("refused");
     assert_eq!(from_status(&refused).code(), Code::CursorMismatch);
     client.delete_database(DATABASE).await.expect("it is there");
     load::create(&client).await;
@@ -167,8 +169,10 @@ async fn a_token_is_of_one_request_and_one_database() {
     let synced = folder.client_of(1).sync(DATABASE, None, Duration::from_secs(20)).await;
     synced.expect("the peer catches up");
     let mut peer = QueryServiceClient::new(channel(&profile, &profile.endpoints[1]));
-    let refused =
-        peer.next(v1::NextRequest { request: Some(Asked::Query(asked)) }).await.expect_err("refused");
+    let refused = peer
+        .read_chunk(v1::ReadChunkRequest { request: Some(Asked::Query(asked)) })
+        .await
+        .expect_err("refused");
     assert_eq!(from_status(&refused).code(), Code::CursorExpired);
 }
 

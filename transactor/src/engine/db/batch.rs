@@ -22,17 +22,9 @@ const SMALL_LEAF_BYTES: usize = 32 << 10;
 struct Batch<'a> {
     sink: &'a mut dyn SegmentSink,
     roots: Vec<(Hash, Vec<u8>)>,
-    layout: Layout,
+    has_small_leaves: bool,
     /// The first error of the sink. It fails all jobs, because any of their segments may be lost.
     failure: Option<Error>,
-}
-
-/// What the jobs of a batch write.
-#[derive(Clone, Copy, Default)]
-struct Layout {
-    has_small_leaves: bool,
-    has_word_indexes: bool,
-    has_id_levels: bool,
 }
 
 /// The sink of one job of a batch.
@@ -50,21 +42,15 @@ fn threads(store: &Store, jobs: usize) -> usize {
 }
 
 /// Returns a result for each job, in order. The segments of those that succeeded are durable.
-pub(super) fn build(
-    store: &Store,
-    jobs: &[(Db, IndexJob)],
-    has_word_indexes: bool,
-    has_id_levels: bool,
-) -> Vec<Result<RootRef, Error>> {
+pub(super) fn build(store: &Store, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
     // In a bucket, each additional object would be a request.
     let has_small_leaves = jobs.len() >= MANY_JOBS && store.concurrency() == 1;
-    let layout = Layout { has_small_leaves, has_word_indexes, has_id_levels };
-    in_parts(jobs, threads(store, jobs.len()), |jobs| build_part(store, jobs, layout))
+    in_parts(jobs, threads(store, jobs.len()), |jobs| build_part(store, jobs, has_small_leaves))
 }
 
-fn build_part(store: &Store, jobs: &[(Db, IndexJob)], layout: Layout) -> Vec<Result<RootRef, Error>> {
+fn build_part(store: &Store, jobs: &[(Db, IndexJob)], has_small_leaves: bool) -> Vec<Result<RootRef, Error>> {
     let (mut sink, _background) = (store.sink(), Background::begin());
-    let mut batch = Batch { sink: &mut sink, roots: Vec::new(), layout, failure: None };
+    let mut batch = Batch { sink: &mut sink, roots: Vec::new(), has_small_leaves, failure: None };
     let built: Vec<_> = jobs.iter().map(|(value, job)| batch.add(store, value, job)).collect();
     if let Err(error) = batch.finish() {
         return vec![Err(error); jobs.len()];
@@ -81,7 +67,7 @@ impl Batch<'_> {
             store.fill(base.hash, false)?;
         }
         let build = Build { incarnation: job.incarnation, raft_index: job.build };
-        let has_small_leaves = self.layout.has_small_leaves;
+        let has_small_leaves = self.has_small_leaves;
         let mut sink = JobSink { batch: self, progress: &job.progress, is_root_next: false };
         let hash = match has_small_leaves {
             true => build_with_small_leaves(value, build, job.lineage, SMALL_LEAF_BYTES, &mut sink)?,
@@ -118,11 +104,11 @@ impl SegmentSink for JobSink<'_, '_> {
     }
 
     fn accepts_word_indexes(&self) -> bool {
-        self.batch.layout.has_word_indexes
+        true
     }
 
     fn accepts_id_levels(&self) -> bool {
-        self.batch.layout.has_id_levels
+        true
     }
 
     fn note_read(&mut self) -> Result<(), Error> {
@@ -159,8 +145,7 @@ mod tests {
 
     fn build_full_leaves(store: &Store, (value, job): (Db, IndexJob)) -> RootRef {
         let mut sink = Unsplit(store.sink());
-        let mut batch =
-            Batch { sink: &mut sink, roots: Vec::new(), layout: Layout::default(), failure: None };
+        let mut batch = Batch { sink: &mut sink, roots: Vec::new(), has_small_leaves: false, failure: None };
         let root = batch.add(store, &value, &job).unwrap();
         batch.finish().unwrap();
         root
@@ -193,7 +178,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::own(directory.path(), Arc::new(|_: &[_]| Ok(Vec::new()))).unwrap();
         let [(small_bytes, small), (usual_bytes, usual)] = [true, false]
-            .map(|has_small_leaves| Layout { has_small_leaves, ..Layout::default() })
             .map(|it| index_each(&store, |job| build_part(&store, &[job], it).remove(0).unwrap()));
         let (full_bytes, _) = index_each(&store, |job| build_full_leaves(&store, job));
         assert!(3 * small_bytes < full_bytes, "{small_bytes} and {full_bytes}");

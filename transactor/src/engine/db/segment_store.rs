@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use annals_db::segment::{Base, Build, Hash, Root, Segment};
-use annals_db::{Db, Incarnation, Lineage};
+use annals_db::segment::{Base, Build, Hash, Root};
+use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_store::{Collected, Probe, Store};
 use annals_transport::SegmentSource;
@@ -149,22 +149,6 @@ impl SegmentStore for DbEngine {
         let (store, root) = (self.store()?, Hash(*root));
         // Only the copy is published, and nothing would release a claim on any other root.
         annals_store::with_complete_root(store, root, || {
-            // Writing the copy reports a segment that is not a root.
-            if matches!(store.port().get(&[root])?.first().map(|it| &**it), Some(Segment::Root(..))) {
-                let source = Base::open(root, store.port())?;
-                let has_id_levels = source.root.has_id_levels();
-                let needs = [
-                    (source.root.words().is_some() && !self.has_word_indexes(), "word indexes", 3),
-                    (has_id_levels && !self.has_id_levels(), "levels of transaction ids", 5),
-                ];
-                if let Some((_, what, version)) = needs.into_iter().find(|(is_missing, ..)| *is_missing) {
-                    let message = format!("the database has {what}, which need cluster version {version}");
-                    return Err(
-                        Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize' first")
-                    );
-                }
-                self.check_supported(Db::open(source).schema())?;
-            }
             let (hash, said) = store.put_root_of(Build { incarnation, raft_index: 0 }, root)?;
             store.open_root(incarnation, hash)?;
             Ok(restored(1, hash, &said))

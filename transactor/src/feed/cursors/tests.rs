@@ -13,7 +13,7 @@ use super::*;
 use crate::engine::testing::Sums;
 use crate::engine::{IndexJob, Request};
 use crate::machine::{BuildStart, Command, CommandResult, CreateDb, LogPosition, OpenEpoch, Provenance};
-use crate::machine::{Finalize, PublishRoot, Section, TENANTS_VERSION};
+use crate::machine::{Finalize, OLDEST_SERVED_VERSION, PublishRoot, Section};
 use crate::raft::Replicated;
 use crate::replica::Replica;
 
@@ -77,7 +77,7 @@ impl Group {
         let mut group =
             Self { engine, log: Vec::new(), members, epoch: 1, created: 0, roots: HashMap::new() };
         group.enter(&Command::OpenEpoch(OpenEpoch { node: 1, boot_id: 1, wall_ms: 0 }));
-        group.enter(&Command::Finalize(Finalize { version: TENANTS_VERSION, token_secret: [0; 32] }));
+        group.enter(&Command::Finalize(Finalize { version: OLDEST_SERVED_VERSION, token_secret: [0; 32] }));
         group
     }
 

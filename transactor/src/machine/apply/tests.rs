@@ -242,7 +242,8 @@ fn replay_from_a_checkpoint_ends_in_the_same_state() {
 
 #[test]
 fn a_checkpoint_omits_a_deleted_database_only_after_finalization() {
-    use crate::machine::{Finalize, NO_ROOT, TENANTS_VERSION};
+    use crate::machine::rules::TENANTS_VERSION;
+    use crate::machine::{Finalize, NO_ROOT};
     let (mut rig, [first, last]) = (Rig::new(), [8, 9].map(Incarnation));
     rig.create(first, "first");
     rig.create(last, "last");

@@ -10,8 +10,8 @@ use super::*;
 use crate::engine::testing::{Sum, Sums};
 use crate::engine::{IndexJob, Request};
 use crate::machine::{
-    BuildStart, CreateDb, Finalize, LogPosition, OpenEpoch, Provenance, PublishRoot, RestoreDb, RootRef,
-    TENANTS_VERSION,
+    BuildStart, CreateDb, Finalize, LogPosition, OLDEST_SERVED_VERSION, OpenEpoch, Provenance, PublishRoot,
+    RestoreDb, RootRef,
 };
 use crate::raft::Replicated;
 use crate::replica::committed::Committed;
@@ -32,7 +32,7 @@ impl Member {
         let replica = Replica::new(engine.clone(), Arc::new(Committed::default()));
         let mut member = Member { engine, replica, log: Vec::new() };
         member.apply(&Command::OpenEpoch(OpenEpoch { node: 1, boot_id: 1, wall_ms: 1 }));
-        member.apply(&Command::Finalize(Finalize { version: TENANTS_VERSION, token_secret: [0; 32] }));
+        member.apply(&Command::Finalize(Finalize { version: OLDEST_SERVED_VERSION, token_secret: [0; 32] }));
         member.apply(&Command::CreateDb(CreateDb {
             incarnation: DB,
             name: "sums".into(),

@@ -12,8 +12,8 @@ use annals_edn::{Error, Kind, read_one};
 use annals_store::standalone::Standalone;
 use annals_store::{CachedPort, Caches, Location, RemoteSegments};
 use annals_wire::db::limits_from_wire;
+use aws_lc_rs::rand::{SystemRandom, generate};
 use bytes::Bytes;
-use ring::rand::{SystemRandom, generate};
 use tokio::task::block_in_place;
 
 use super::scratch::TemporaryFile;

@@ -254,8 +254,7 @@ mod tests {
     #[test]
     fn the_signature_of_a_version_1_certificate_covers_its_original_bytes() {
         let [root, mut issued] = [ROOT, ISSUED].map(|text| BASE64_STANDARD.decode(text).unwrap());
-        #[expect(deprecated, reason = "ring is the only cryptography library")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let roots = Roots::new(vec![root.into()], Vec::new(), &provider).unwrap();
         let is_trusted =
             |bytes: &[u8]| roots.trust_directly(&bytes.into(), &parse(&bytes.into()).unwrap(), &provider);

@@ -151,7 +151,7 @@ class ColumnInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
 
 class ResultHeader(_message.Message):
-    __slots__ = ("shape", "columns", "return_keys", "incarnation", "basis_t", "served_by", "cursor_id", "warnings", "warning_details")
+    __slots__ = ("shape", "columns", "return_keys", "incarnation", "basis_t", "served_by", "cursor_id", "warning_details")
     SHAPE_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     RETURN_KEYS_FIELD_NUMBER: _ClassVar[int]
@@ -159,7 +159,6 @@ class ResultHeader(_message.Message):
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     SERVED_BY_FIELD_NUMBER: _ClassVar[int]
     CURSOR_ID_FIELD_NUMBER: _ClassVar[int]
-    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     WARNING_DETAILS_FIELD_NUMBER: _ClassVar[int]
     shape: ResultShape
     columns: _containers.RepeatedCompositeFieldContainer[ColumnInfo]
@@ -168,9 +167,8 @@ class ResultHeader(_message.Message):
     basis_t: int
     served_by: str
     cursor_id: bytes
-    warnings: _containers.RepeatedScalarFieldContainer[str]
     warning_details: _containers.RepeatedCompositeFieldContainer[_error_pb2.WarningDetail]
-    def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ..., warnings: _Optional[_Iterable[str]] = ..., warning_details: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
+    def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ..., warning_details: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
 
 class ResultTrailer(_message.Message):
     __slots__ = ("row_count", "elapsed_us", "basis_t", "stats", "transaction_token")

@@ -118,28 +118,6 @@ class ReadResponse(_message.Message):
     trailer: _common_pb2.ResultTrailer
     def __init__(self, header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., chunk: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., trailer: _Optional[_Union[_common_pb2.ResultTrailer, _Mapping]] = ...) -> None: ...
 
-class NextRequest(_message.Message):
-    __slots__ = ("query", "datoms", "log", "index_pull")
-    QUERY_FIELD_NUMBER: _ClassVar[int]
-    DATOMS_FIELD_NUMBER: _ClassVar[int]
-    LOG_FIELD_NUMBER: _ClassVar[int]
-    INDEX_PULL_FIELD_NUMBER: _ClassVar[int]
-    query: QueryRequest
-    datoms: DatomsRequest
-    log: LogRequest
-    index_pull: IndexPullRequest
-    def __init__(self, query: _Optional[_Union[QueryRequest, _Mapping]] = ..., datoms: _Optional[_Union[DatomsRequest, _Mapping]] = ..., log: _Optional[_Union[LogRequest, _Mapping]] = ..., index_pull: _Optional[_Union[IndexPullRequest, _Mapping]] = ...) -> None: ...
-
-class NextResponse(_message.Message):
-    __slots__ = ("header", "chunk", "trailer")
-    HEADER_FIELD_NUMBER: _ClassVar[int]
-    CHUNK_FIELD_NUMBER: _ClassVar[int]
-    TRAILER_FIELD_NUMBER: _ClassVar[int]
-    header: _common_pb2.ResultHeader
-    chunk: _value_pb2.Chunk
-    trailer: _common_pb2.ResultTrailer
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., chunk: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., trailer: _Optional[_Union[_common_pb2.ResultTrailer, _Mapping]] = ...) -> None: ...
-
 class ExplainRequest(_message.Message):
     __slots__ = ("query", "analyze")
     QUERY_FIELD_NUMBER: _ClassVar[int]
@@ -211,24 +189,6 @@ class SpeculateResponse(_message.Message):
     reports: _containers.RepeatedCompositeFieldContainer[_common_pb2.TransactionReport]
     transaction_token: bytes
     def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., reports: _Optional[_Iterable[_Union[_common_pb2.TransactionReport, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
-
-class WithRequest(_message.Message):
-    __slots__ = ("database", "timeout_ms")
-    DATABASE_FIELD_NUMBER: _ClassVar[int]
-    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
-    database: _common_pb2.DatabaseValue
-    timeout_ms: int
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
-
-class WithResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "reports")
-    INCARNATION_FIELD_NUMBER: _ClassVar[int]
-    BASIS_T_FIELD_NUMBER: _ClassVar[int]
-    REPORTS_FIELD_NUMBER: _ClassVar[int]
-    incarnation: bytes
-    basis_t: int
-    reports: _containers.RepeatedCompositeFieldContainer[_common_pb2.TransactionReport]
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., reports: _Optional[_Iterable[_Union[_common_pb2.TransactionReport, _Mapping]]] = ...) -> None: ...
 
 class DatomsRequest(_message.Message):
     __slots__ = ("database", "index", "mode", "components", "options", "component_values")

@@ -149,7 +149,7 @@ impl<'a> ProbeSource<'a> {
     }
 
     /// Appends the events of the current key's rows.
-    pub(super) fn marks<'s>(&'s self, rows: usize, events: &mut SmallVec<[(TreeRow<'s>, FactEvent); 8]>) {
+    pub(super) fn marks<'s>(&'s self, rows: usize, events: &mut SmallVec<(TreeRow<'s>, FactEvent), 8>) {
         match self {
             ProbeSource::SortedRun(run) => events.extend(run.marks(rows)),
             ProbeSource::Tree(tree) => {

@@ -35,7 +35,7 @@ pub(super) struct TreeSource<'a> {
     /// the position in the tree of the first leaf held
     first: usize,
     /// the leaves that the current key spans, each with the rows of the key
-    hits: SmallVec<[(Arc<Leaf>, Rows<usize>); 1]>,
+    hits: SmallVec<(Arc<Leaf>, Rows<usize>), 1>,
     pub(super) clear: bool,
     /// the visibility of a row depends only on that row
     pub(super) simple: bool,

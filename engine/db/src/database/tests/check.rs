@@ -193,7 +193,7 @@ fn points(
         let (e, a, v) = fact(if i % 2 == 0 { netted } else { visible }, random);
         let mut held: Vec<&Datom> = netted.iter().filter(|datom| datom.e == e && datom.a == a).collect();
         held.sort_by(|x, y| x.v.cmp_index(&y.v));
-        let values: SmallVec<[(Value, T); 1]> = held.iter().map(|datom| (datom.v.clone(), datom.t)).collect();
+        let values: SmallVec<(Value, T), 1> = held.iter().map(|datom| (datom.v.clone(), datom.t)).collect();
         assert_eq!(db.values(e, a).unwrap(), values, "{context} values {e} {a:?}");
         let holds = held.iter().find(|datom| datom.v.identical(&v)).map(|datom| datom.t);
         assert_eq!(db.holds(e, a, &v.as_ref()).unwrap(), holds, "{context} holds {e} {a:?} {v:?}");

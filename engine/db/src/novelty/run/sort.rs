@@ -167,8 +167,7 @@ impl Rows {
         let is_same = |other: usize| event(other).same_fact(event(row));
         let start = row - gallop(0..row - done, |back| is_same(row - 1 - back));
         let end = gallop(row + 1..self.positions.len(), is_same);
-        let open: SmallVec<[usize; 4]> =
-            (start..end).filter(|row| self.marks[*row] & CANCELLED == 0).collect();
+        let open: SmallVec<usize, 4> = (start..end).filter(|row| self.marks[*row] & CANCELLED == 0).collect();
         let kept = net_rows(0..open.len(), &|at| event(open[at]));
         for (_, row) in open.iter().enumerate().filter(|(at, _)| !kept.contains(&Some(*at))) {
             self.marks[*row] |= CANCELLED;

@@ -52,7 +52,7 @@ impl Leaf {
         columns: Columns,
         batch: &mut PackedBatch,
     ) {
-        let (mut chosen, first) = (SmallVec::<[u32; 64]>::with_capacity(2 * rows.len()), batch.t.len());
+        let (mut chosen, first) = (SmallVec::<u32, 64>::with_capacity(2 * rows.len()), batch.t.len());
         let (mut row, mut ends, flags) = (rows.start, [0; BLOCK], batch.added.len());
         self.t.chunks(rows, |starts| {
             if let Some(column) = &self.ended {

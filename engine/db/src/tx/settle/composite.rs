@@ -17,13 +17,13 @@ use crate::tx::ahead::each;
 /// The composites that a transaction touches.
 pub(super) struct TouchedComposites {
     /// by member
-    composites: FxHashMap<AttrId, SmallVec<[AttrId; 2]>>,
+    composites: FxHashMap<AttrId, SmallVec<AttrId, 2>>,
     touched: Vec<(EntityId, AttrId)>,
 }
 
 impl TouchedComposites {
     pub(super) fn new(schema: &Schema) -> TouchedComposites {
-        let mut composites: FxHashMap<AttrId, SmallVec<[AttrId; 2]>> = FxHashMap::default();
+        let mut composites: FxHashMap<AttrId, SmallVec<AttrId, 2>> = FxHashMap::default();
         for composite in schema.composites() {
             for member in members(schema, *composite) {
                 composites.entry(*member).or_default().push(*composite);

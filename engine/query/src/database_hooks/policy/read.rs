@@ -17,7 +17,7 @@ const MAX_REMEMBERED_BATCH: usize = 1024;
 pub(super) struct ReadPolicy {
     /// `$`
     present: Db,
-    predicates: SmallVec<[BoundPredicate; 1]>,
+    predicates: SmallVec<BoundPredicate, 1>,
     columns: Columns,
     /// whether the members of a composite can have other verdicts than the composite
     checks_composites: bool,
@@ -26,7 +26,7 @@ pub(super) struct ReadPolicy {
 }
 
 impl ReadPolicy {
-    pub(super) fn new(present: Db, predicates: SmallVec<[BoundPredicate; 1]>) -> ReadPolicy {
+    pub(super) fn new(present: Db, predicates: SmallVec<BoundPredicate, 1>) -> ReadPolicy {
         let columns = predicates.iter().map(BoundPredicate::columns).fold(Columns::NONE, Columns::with);
         let checks_composites = !Columns::E.has(columns) && !present.schema().composites().is_empty();
         let columns = if checks_composites { Columns::ALL } else { columns };

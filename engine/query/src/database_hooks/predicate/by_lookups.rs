@@ -46,7 +46,7 @@ pub(super) enum Test {
     Not(Box<Test>),
     Part(Part, Box<Test>),
     /// ascending
-    Among(SmallVec<[u64; 2]>),
+    Among(SmallVec<u64, 2>),
     Has(HasValue),
     Forward(AttrId, Box<Test>),
     Backward(AttrId, Box<Test>),
@@ -59,7 +59,7 @@ pub(super) struct HasValue {
     a: AttrId,
     many: bool,
     /// of the attribute's type, in index order
-    values: SmallVec<[Value; 1]>,
+    values: SmallVec<Value, 1>,
 }
 
 impl Test {
@@ -195,7 +195,7 @@ impl HasValue {
                 |e| Bound::Included(Key { e: Some(EntityId(e)), a: Some(self.a), v: Some(value.clone()) });
             Range { index: Index::Avet, start: key(*first), end: key(*last) }
         };
-        let ranges: SmallVec<[Range; 1]> = self.values.iter().map(range).collect();
+        let ranges: SmallVec<Range, 1> = self.values.iter().map(range).collect();
         let holders = ranges.iter().map(|range| db.count(range)).sum::<Result<u64, Error>>()?;
         if holders > keys.len() as u64 * MERGE_ROWS {
             return Ok(None);

@@ -122,7 +122,7 @@ const SCALES: usize = 4;
 #[derive(Clone, Default)]
 struct Decimals {
     /// a scale and the sum of its unscaled values
-    scaled: SmallVec<[(i64, i128); 2]>,
+    scaled: SmallVec<(i64, i128), 2>,
     /// the others
     long: Option<BigDecimal>,
 }

@@ -120,10 +120,10 @@ pub(crate) struct SemiJoinGroup {
 }
 
 /// The free nodes that become runnable when an order is extended.
-type FreedNodes = SmallVec<[usize; 8]>;
+type FreedNodes = SmallVec<usize, 8>;
 /// The ways to run one node next.
-type Picks = SmallVec<[PricedPath; 4]>;
-type NodeVariables = SmallVec<[VarId; 4]>;
+type Picks = SmallVec<PricedPath, 4>;
+type NodeVariables = SmallVec<VarId, 4>;
 
 /// The search state for the nodes of one pipeline.
 pub(crate) struct OrderSearch<'n> {
@@ -141,12 +141,12 @@ pub(crate) struct OrderSearch<'n> {
     /// the estimated selectivity of each free node
     passing: Vec<f64>,
     /// by node: the previous and the next pattern with the same attribute and value variable
-    twins: FxHashMap<usize, SmallVec<[usize; 2]>>,
+    twins: FxHashMap<usize, SmallVec<usize, 2>>,
     /// by variable: the free nodes that use it
-    free: FxHashMap<VarId, SmallVec<[usize; 4]>>,
+    free: FxHashMap<VarId, SmallVec<usize, 4>>,
     scratch: Scratch,
     /// by node: cached access paths for each set of bound variables
-    known: Vec<SmallVec<[PricedPaths; 2]>>,
+    known: Vec<SmallVec<PricedPaths, 2>>,
     /// the nodes taken, each with the index of its predecessor
     trail: Vec<(PricedPath, Option<usize>)>,
 }
@@ -174,7 +174,7 @@ impl<'n> OrderSearch<'n> {
     /// Creates the search state for `input`.
     pub(crate) fn new(input: SearchInput<'n>, fixed: &'n VarSet, is_random: bool) -> OrderSearch<'n> {
         let SearchInput { nodes, bounds, .. } = input;
-        let mut free: FxHashMap<VarId, SmallVec<[usize; 4]>> = FxHashMap::default();
+        let mut free: FxHashMap<VarId, SmallVec<usize, 4>> = FxHashMap::default();
         let open = |vars: VarSet| -> NodeVariables { vars.iter().filter(|var| !fixed.has(*var)).collect() };
         let vars: Vec<NodeVariables> = nodes.iter().map(|node| open(node.vars())).collect();
         let needs = nodes.iter().map(|node| is_free(node).then(|| open(node.needs()))).collect();
@@ -548,9 +548,9 @@ fn is_free(node: &Node) -> bool {
 }
 
 /// Links the patterns that have the same attribute and value variable.
-fn twins(nodes: &[Node], fixed: &VarSet) -> FxHashMap<usize, SmallVec<[usize; 2]>> {
+fn twins(nodes: &[Node], fixed: &VarSet) -> FxHashMap<usize, SmallVec<usize, 2>> {
     let mut last: FxHashMap<(SourceId, AttrId, VarId), usize> = FxHashMap::default();
-    let mut twins: FxHashMap<usize, SmallVec<[usize; 2]>> = FxHashMap::default();
+    let mut twins: FxHashMap<usize, SmallVec<usize, 2>> = FxHashMap::default();
     for (number, node) in nodes.iter().enumerate() {
         if let Node::Data(DataPattern { source, a: AttributeTerm::Known(a), v: Some(v), .. }) = node
             && !fixed.has(*v)

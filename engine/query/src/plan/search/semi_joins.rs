@@ -21,7 +21,7 @@ pub(crate) struct SemiJoinCandidate {
     /// the only variable that is used outside the group
     pub key: VarId,
     /// node indexes, ascending
-    pub members: SmallVec<[usize; 4]>,
+    pub members: SmallVec<usize, 4>,
 }
 
 impl SemiJoinCandidate {
@@ -80,9 +80,9 @@ fn others(vars: &VarSet, key: VarId, asked: &VarSet) -> bool {
 
 /// Removes the first of the `left` nodes and those that it reaches through variables other than `key`. Returns them in
 /// ascending order.
-fn take_connected(vars: &[VarSet], left: &mut Vec<usize>, key: VarId) -> SmallVec<[usize; 4]> {
+fn take_connected(vars: &[VarSet], left: &mut Vec<usize>, key: VarId) -> SmallVec<usize, 4> {
     let (first, without) = (left.remove(0), [key].into_iter().collect::<VarSet>());
-    let (mut reached, mut members) = (vars[first].without(&without), SmallVec::from_slice(&[first]));
+    let (mut reached, mut members) = (vars[first].without(&without), SmallVec::from([first]));
     while let Some(at) = left.iter().position(|node| vars[*node].meets(&reached)) {
         let next = left.remove(at);
         reached.join(&vars[next].without(&without));

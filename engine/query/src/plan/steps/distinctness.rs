@@ -17,7 +17,7 @@ pub(crate) struct Distinctness {
     /// for each dependency: the number of determining variables, and the dependent variables
     rules: Vec<(u32, VariableList)>,
     /// by variable: the dependencies in which it is a determinant
-    users: FxHashMap<VarId, SmallVec<[u32; 4]>>,
+    users: FxHashMap<VarId, SmallVec<u32, 4>>,
     /// variables determined from the start
     given: VariableList,
     /// the next placeholder for a blank
@@ -25,7 +25,7 @@ pub(crate) struct Distinctness {
     fixed: VarSet,
 }
 
-type VariableList = SmallVec<[VarId; 2]>;
+type VariableList = SmallVec<VarId, 2>;
 
 /// How a source's facts can repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -118,7 +118,7 @@ impl<'e, 'a> Evaluator<'e, 'a> {
             CallArg::Source(source) => self.sources.database(*source).map(Operand::Db),
             CallArg::Form(_) => None,
         };
-        let operands: SmallVec<[Operand<'_>; 4]> = call.args.iter().map(operand).collect::<Option<_>>()?;
+        let operands: SmallVec<Operand<'_>, 4> = call.args.iter().map(operand).collect::<Option<_>>()?;
         let evaluated = call.function.eval_batch(&operands, 1, &NoNestedQueries);
         evaluated.errors.is_empty().then(|| evaluated.column.get(0))
     }

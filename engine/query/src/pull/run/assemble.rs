@@ -69,8 +69,7 @@ impl PullRun<'_, '_> {
         let visit = &self.visits[at];
         let level = &self.layout.levels[visit.level];
         let width = visit.read.len() + usize::from(level.id.is_some());
-        let slots: SmallVec<[&AttributeSlot; 8]> =
-            visit.read.iter().map(|read| read.slot.of(level)).collect();
+        let slots: SmallVec<&AttributeSlot, 8> = visit.read.iter().map(|read| read.slot.of(level)).collect();
         let keys = || level.id.iter().chain(slots.iter().map(|slot| &slot.key));
         // The keys of a wildcard differ. Without one, those of several entities are compared once instead of once per map.
         let has_repeats = || keys().enumerate().any(|(i, key)| keys().take(i).any(|earlier| earlier == key));

@@ -50,7 +50,7 @@ impl PullRun<'_, '_> {
                 let message = format!("the pull exceeded the limit of {MAX_VISITED} entities");
                 return Err(Error::new(Code::PullTooDeep, message).hint("limit the recursion depth"));
             }
-            let depth: SmallVec<[VisitedEntities; 2]> =
+            let depth: SmallVec<VisitedEntities, 2> =
                 self.visits[next..].iter().map(VisitedEntities::of).collect();
             let layout = self.layout;
             let mut facts =

@@ -36,7 +36,7 @@ enum Stop {
 /// The variables that a body can read, apart from the constants.
 struct Scope<'c> {
     constants: &'c DataFrame,
-    cols: SmallVec<[(VarId, Cow<'c, FrameColumn>); 4]>,
+    cols: SmallVec<(VarId, Cow<'c, FrameColumn>), 4>,
     rows: usize,
 }
 
@@ -178,7 +178,7 @@ impl Scope<'_> {
         Some((*var, col))
     }
 
-    fn operands(&self, call: &Call) -> Option<SmallVec<[TypedOperand<'_>; 3]>> {
+    fn operands(&self, call: &Call) -> Option<SmallVec<TypedOperand<'_>, 3>> {
         let operand = |arg: &CallArg| match arg {
             CallArg::Var(var) => TypedOperand::of_column(self.col(*var)),
             CallArg::Source(_) | CallArg::Form(_) => None,

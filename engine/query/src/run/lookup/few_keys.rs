@@ -24,7 +24,7 @@ const FOUND: usize = 1024;
 /// The matches for the rows of a frame.
 pub(crate) struct FewKeysLookup {
     /// the input row of each match, ascending
-    rows: SmallVec<[u32; ROWS]>,
+    rows: SmallVec<u32, ROWS>,
     /// the number of datoms read; in a semi-join it can exceed the number of output rows
     read: usize,
     /// the variable that the matches bind, and its values
@@ -145,7 +145,7 @@ impl SoughtKeys<'_> {
             }
             _ => return None,
         };
-        let rows = SmallVec::from_elem(0, if self.out.is_some() { read } else { read.min(1) });
+        let rows = smallvec::from_elem(0, if self.out.is_some() { read } else { read.min(1) });
         Some(FewKeysLookup { rows, read, out: self.out.map(|var| (var, values)) })
     }
 

@@ -24,7 +24,7 @@ const FEW_KEYS: usize = 16;
 const HEAVY: u64 = 1 << 17;
 
 /// Positions of a pattern, each with its variable.
-type Positions = SmallVec<[(usize, VarId); 2]>;
+type Positions = SmallVec<(usize, VarId), 2>;
 
 /// A request to the source, and how to use the returned columns.
 pub(super) struct LookupRequest {

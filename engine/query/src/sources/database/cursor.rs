@@ -30,7 +30,7 @@ pub(crate) struct Residual {
 /// A cursor that scans its ranges in sequence.
 pub(crate) struct DatabaseCursor<'a> {
     db: &'a Db,
-    parts: smallvec::IntoIter<[ScanRange; 1]>,
+    parts: smallvec::IntoIter<ScanRange, 1>,
     open: Option<(Scan<'a>, Option<Value>, PackedBatch)>,
     residual: Residual,
     wanted: ByPosition<bool>,
@@ -61,7 +61,7 @@ impl<'a> DatabaseCursor<'a> {
     pub(crate) fn new(
         db: &'a Db,
         request: &ScanRequest,
-        parts: smallvec::SmallVec<[ScanRange; 1]>,
+        parts: smallvec::SmallVec<ScanRange, 1>,
         residual: Residual,
     ) -> DatabaseCursor<'a> {
         let columns = columns(request, &residual, parts.iter().any(|part| part.value.is_some()));

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use jiff::fmt::friendly::SpanParser;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
@@ -20,7 +21,7 @@ use url::Url;
 
 use super::Objects;
 use crate::Result;
-use crate::backend::remote::{Timeouts, causes, install_crypto_provider};
+use crate::backend::remote::{Timeouts, causes};
 use crate::location::Provider;
 
 /// Environment variables by name.
@@ -53,7 +54,6 @@ pub(super) fn connect(
     url: &Url,
     environment: &Environment,
 ) -> Result<(Objects, Timeouts)> {
-    install_crypto_provider();
     let (objects, timeout) = match provider {
         Provider::Amazon => (amazon(url, environment)?, "AWS_TIMEOUT"),
         Provider::Google => (google(url, environment)?, "GOOGLE_TIMEOUT"),
@@ -61,7 +61,8 @@ pub(super) fn connect(
     };
     let mut timeouts = Timeouts::default();
     // A longer timeout for one attempt would have no effect under the default deadline.
-    if let Some(timeout) = value(environment, timeout).and_then(|text| humantime::parse_duration(text).ok())
+    if let Some(timeout) =
+        value(environment, timeout).and_then(|text| SpanParser::new().parse_unsigned_duration(text).ok())
         && timeout > timeouts.deadline
     {
         timeouts = Timeouts { deadline: timeout, response: timeout };

@@ -162,7 +162,8 @@ mod tests {
     /// A caller on a new connection.
     fn reader(name: &str) -> Caller {
         let principal = Principal::new("dev", &[format!("annals://dev/client/{name}?roles=reader")], &[]);
-        Caller::authorize(Arc::new(principal), routes::find("/annals.v1.QueryService/Next").unwrap()).unwrap()
+        Caller::authorize(Arc::new(principal), routes::find("/annals.v1.QueryService/ReadChunk").unwrap())
+            .unwrap()
     }
 
     #[test]

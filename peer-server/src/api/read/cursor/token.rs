@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! byte  0      format, 2
-//! byte  1      order version, 2: the canonical order when the token was issued (1: symbols sorted by code point)
+//! byte  1      order version, 2: the canonical order when the token was issued
 //! 8 bytes      hash of the request
 //! 8 bytes      rows delivered
 //! 1 byte       number of databases
 //! 24 bytes     each: incarnation 16, basis t 8
+//! 8 bytes      rows since the lead, followed by the lead value, if any
 //! 8 bytes      hash of the preceding bytes
 //! ```
 //!
@@ -16,15 +17,12 @@
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};
-use annals_wire::v1::value::Kind;
 use annals_wire::{Message, v1};
 
 use crate::Result;
 
 const FORMAT: u8 = 2;
 pub(super) const ORDER: u8 = 2;
-/// The order version in which symbols were sorted by code point.
-const SYMBOLS_BY_CODE_POINT: u8 = 1;
 /// The maximum size of a token. Longer ones are rejected without being parsed.
 pub const TOKEN_BYTES: usize = 512;
 /// The maximum size of a token's lead value. For a longer one, rows are counted from an earlier lead.
@@ -94,11 +92,7 @@ impl Token {
     /// # Errors
     /// `CURSOR_INVALID` for anything but the bytes of a token.
     pub fn decode(bytes: &[u8]) -> Result<Token> {
-        if bytes.len() > TOKEN_BYTES || bytes.len() < 35 || bytes[0] != FORMAT {
-            return Err(damaged());
-        }
-        let order = bytes[1];
-        if order != ORDER && order != SYMBOLS_BY_CODE_POINT {
+        if bytes.len() > TOKEN_BYTES || bytes.len() < 35 || bytes[..2] != [FORMAT, ORDER] {
             return Err(damaged());
         }
         let (body, sum) = bytes.split_at(bytes.len() - 8);
@@ -118,13 +112,6 @@ impl Token {
         };
         let value = body[lead + 8..].to_vec();
         let lead = (!value.is_empty()).then(|| Lead { value, rows: number(lead) });
-        // A place among symbols is another one now.
-        if order == SYMBOLS_BY_CODE_POINT
-            && let Some(lead) = &lead
-            && has_symbol(&lead.value()?)
-        {
-            return Err(reordered());
-        }
         Ok(Token {
             request: number(2),
             rows: number(10),
@@ -139,25 +126,6 @@ impl Token {
 pub fn damaged() -> Error {
     Error::new(Code::CursorInvalid, "the resume token is corrupt or was not issued by Annals")
         .hint("send the request again without a resume token")
-}
-
-fn reordered() -> Error {
-    Error::new(
-        Code::CursorExpired,
-        "the resume token was issued by an earlier version that sorted symbols differently",
-    )
-    .hint("send the request again without a resume token")
-}
-
-/// Whether a value is a symbol, or a list that has one.
-fn has_symbol(value: &v1::Value) -> bool {
-    match &value.kind {
-        Some(Kind::SymbolValue(_)) => true,
-        Some(Kind::TupleValue(list) | Kind::ListValue(list) | Kind::VectorValue(list)) => {
-            list.values.iter().any(has_symbol)
-        }
-        _ => false,
-    }
 }
 
 /// A 64-bit hash of parts, each with its length.
@@ -192,25 +160,6 @@ mod tests {
             }
         }
         assert!(Token::decode(&vec![1; 1 << 20]).is_err());
-    }
-
-    #[test]
-    fn an_old_token_goes_on_but_for_a_place_among_symbols() {
-        let old = |kind: Kind| {
-            let lead = Lead::new(&v1::Value { kind: Some(kind) }, 1);
-            let mut bytes = token(Some(lead)).encode();
-            bytes[1] = SYMBOLS_BY_CODE_POINT;
-            let end = bytes.len() - 8;
-            let sum = hash(&[&bytes[..end]]).to_be_bytes();
-            bytes[end..].copy_from_slice(&sum);
-            Token::decode(&bytes)
-        };
-        assert_eq!(old(Kind::LongValue(5)).unwrap().rows, 1 << 40);
-        let symbol = v1::Value { kind: Some(Kind::SymbolValue("a/b".to_owned())) };
-        let tuple = Kind::TupleValue(v1::ValueList { values: vec![symbol] });
-        for kind in [Kind::SymbolValue("a".to_owned()), tuple] {
-            assert_eq!(old(kind).unwrap_err().code(), Code::CursorExpired);
-        }
     }
 
     #[test]

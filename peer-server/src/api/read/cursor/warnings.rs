@@ -18,8 +18,7 @@ pub(super) fn observed(job: &Job, texts: &Texts, arguments: &[Argument]) -> Vec<
     reported(texts, locate_observed(texts, forms, warnings))
 }
 
-/// Adds the warnings that are known before a read runs to its header, also as text for clients of 0.2.0.
+/// Adds the warnings that are known before a read runs to its header.
 pub(super) fn with_warnings(header: v1::ResultHeader, warnings: &[v1::WarningDetail]) -> v1::ResultHeader {
-    let texts = warnings.iter().map(|warning| format!("{}; {}", warning.message, warning.hint));
-    v1::ResultHeader { warnings: texts.collect(), warning_details: warnings.to_vec(), ..header }
+    v1::ResultHeader { warning_details: warnings.to_vec(), ..header }
 }

@@ -95,8 +95,11 @@ impl ResultEncoder {
             _ => {
                 let mut fields = Basis::new(header.basis_t, &header.incarnation).fields();
                 fields.extend(has_columns.then(|| ("columns", columns(syntax, header))));
-                if !header.warnings.is_empty() {
-                    let warnings = header.warnings.iter().map(|warning| Edn::string(warning.as_str()));
+                if !header.warning_details.is_empty() {
+                    let warnings = header
+                        .warning_details
+                        .iter()
+                        .map(|it| Edn::string(format!("{}; {}", it.message, it.hint)));
                     fields.push(("warnings", Edn::vector(warnings.collect())));
                 }
                 syntax.open(&mut start, &fields);

@@ -46,11 +46,7 @@ impl WarningFilter {
 
     fn event(&self, mut event: Event) -> Result<Event> {
         let warnings = match &mut event {
-            Event::Header(header) => {
-                let mut details = header.warning_details.iter();
-                header.warnings.retain(|_| details.next().is_none_or(|it| !self.ignored.contains(&it.code)));
-                &mut header.warning_details
-            }
+            Event::Header(header) => &mut header.warning_details,
             Event::Chunk(chunk) => &mut chunk.warnings,
             Event::Trailer(_) => return Ok(event),
         };

@@ -1,23 +1,26 @@
 //! Opens a TCP connection to a host that may have several addresses, some of them unresponsive.
 //!
-//! Attempts run concurrently with staggered starts, as in RFC 8305 (Happy Eyeballs). A firewall that drops one address
-//! family, or a host that is down, then causes a short delay instead of a failure. The caller applies the overall
-//! timeout.
+//! `HttpConnector` tries both address families concurrently (RFC 8305), and the addresses of each family in
+//! turn. A firewall that drops one family, or a host that is down, then causes a delay instead of a failure.
 //!
 //! If the name does not resolve at once, the addresses that it had before are used.
 
+use std::error::Error as _;
+use std::future::ready;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
+use tower::{ServiceExt, service_fn};
 
 use super::names::{Lookup, NAMES, Names};
 
-/// The delay before the next address is also tried.
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// The time allowed for each of several addresses. The caller applies the overall timeout.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(750);
 /// How long a lookup may take before remembered addresses are used.
 const LOOKUP_WAIT: Duration = Duration::from_millis(50);
 
@@ -32,7 +35,7 @@ pub(super) async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAdd
 }
 
 async fn dial_with(names: &'static Names, host: &str, port: u16) -> io::Result<TcpStream> {
-    let connect = |addresses| race(interleaved(shuffled(addresses)));
+    let connect = |addresses| connect_to_any(shuffled(addresses));
     let (addresses, pending) = resolve(names, host, port).await?;
     let Some(mut lookup) = pending else { return connect(addresses).await };
     // The host may have moved, and its former address may be silent.
@@ -70,33 +73,18 @@ fn shuffled(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     addresses
 }
 
-/// Alternates between the address families, keeping the order within each.
-fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    let first_is_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
-    let (first, second): (Vec<_>, Vec<_>) =
-        addresses.into_iter().partition(|address| address.is_ipv6() == first_is_ipv6);
-    let turns = first.len().max(second.len());
-    (0..turns).flat_map(|turn| [first.get(turn), second.get(turn)]).flatten().copied().collect()
-}
-
-async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut addresses = addresses.into_iter();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no addresses");
-    // Dropping the set ends the tries that lost.
-    let mut tries = JoinSet::new();
-    loop {
-        let next = addresses.next();
-        let more = next.is_some();
-        next.map(|address| tries.spawn(TcpStream::connect(address)));
-        tokio::select! {
-            tried = tries.join_next() => match tried {
-                Some(Ok(Ok(stream))) => return Ok(stream),
-                Some(Ok(Err(error))) => failure = error,
-                Some(Err(panicked)) => failure = io::Error::other(panicked),
-                None => return Err(failure),
-            },
-            () = tokio::time::sleep(ATTEMPT_DELAY), if more => {}
-        }
+async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let timeout = (addresses.len() > 1).then(|| ATTEMPT_TIMEOUT * addresses.len() as u32);
+    let resolved = service_fn(move |_| ready(io::Result::Ok(addresses.clone().into_iter())));
+    let mut connector = HttpConnector::new_with_resolver(resolved);
+    connector.set_connect_timeout(timeout);
+    // Without a port in the URI, those of the addresses apply.
+    match connector.oneshot(Uri::from_static("http://resolved")).await {
+        Ok(stream) => Ok(stream.into_inner()),
+        Err(error) => Err(match error.source().and_then(|cause| cause.downcast_ref::<io::Error>()) {
+            Some(cause) => io::Error::new(cause.kind(), cause.to_string()),
+            None => io::Error::other(error),
+        }),
     }
 }
 
@@ -118,14 +106,6 @@ mod tests {
         assert_eq!(Vec::from_iter(firsts), all[..2]);
     }
 
-    #[test]
-    fn the_families_take_turns() {
-        let addresses = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>();
-        let mixed = addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1"]);
-        assert_eq!(interleaved(mixed), addresses(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "[::3]:1"]));
-        assert!(interleaved(Vec::new()).is_empty());
-    }
-
     #[tokio::test]
     async fn a_silent_address_does_not_hide_one_that_answers() {
         // A listener whose queue is full drops what comes, as a firewall does.
@@ -137,7 +117,7 @@ mod tests {
         let good = TcpListener::bind("127.0.0.1:0").unwrap();
         let good_address = good.local_addr().unwrap();
 
-        let stream = race(vec![silent_address, silent_address, good_address]).await.unwrap();
+        let stream = connect_to_any(vec![silent_address, silent_address, good_address]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good_address);
     }
 
@@ -185,8 +165,8 @@ mod tests {
     #[tokio::test]
     async fn when_all_refuse_the_last_reason_is_told() {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let error = race(vec![free, free]).await.expect_err("nobody listens");
+        let error = connect_to_any(vec![free, free]).await.expect_err("nobody listens");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
-        assert!(race(Vec::new()).await.is_err());
+        assert!(connect_to_any(Vec::new()).await.is_err());
     }
 }

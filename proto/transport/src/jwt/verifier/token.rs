@@ -52,10 +52,12 @@ impl<'a> Token<'a> {
     }
 
     pub(super) fn is_signed_by(&self, key: &Key) -> bool {
-        let verify = |algorithm| {
-            jsonwebtoken::crypto::verify(self.signature, self.signed.as_bytes(), &key.material, algorithm)
+        let (Some(algorithm), Ok(signature)) = (self.algorithm, URL_SAFE_NO_PAD.decode(self.signature))
+        else {
+            return false;
         };
-        self.algorithm.is_some_and(|used| key.algorithms.contains(&used) && matches!(verify(used), Ok(true)))
+        key.algorithms.contains(&algorithm)
+            && signatures::is_valid(algorithm, &key.material, self.signed.as_bytes(), &signature)
     }
 
     fn split(text: &'a str) -> Option<Self> {

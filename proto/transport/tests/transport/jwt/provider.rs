@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use annals_transport::{Authority, Identity};
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair, RsaPublicKeyComponents};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::rand::SystemRandom;
-use ring::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair, RsaPublicKeyComponents};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -27,12 +27,12 @@ pub(crate) enum Signer {
 }
 
 impl Signer {
-    /// A new key for `algorithm`. All RSA keys are the same, because ring cannot generate one.
+    /// A new key for `algorithm`. All RSA keys are the same, because generating one is slow.
     pub(crate) fn new(algorithm: &str) -> Self {
         let random = SystemRandom::new();
         let ec = |scheme, curve| {
             let key = EcdsaKeyPair::generate_pkcs8(scheme, &random).unwrap();
-            Self::Ec(EcdsaKeyPair::from_pkcs8(scheme, key.as_ref(), &random).unwrap(), curve)
+            Self::Ec(EcdsaKeyPair::from_pkcs8(scheme, key.as_ref()).unwrap(), curve)
         };
         match algorithm {
             "ES256" => ec(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, "P-256"),
@@ -57,7 +57,7 @@ impl Signer {
         let public = self.public_key();
         match self {
             Self::Rsa(key) => {
-                let RsaPublicKeyComponents::<Vec<u8>> { n, e } = key.public().into();
+                let RsaPublicKeyComponents::<Vec<u8>> { n, e } = key.public_key().into();
                 json!({"kty": "RSA", "kid": id, "n": base64(n), "e": base64(e)})
             }
             Self::Ec(_, curve) => {
@@ -80,7 +80,7 @@ impl Signer {
                     "PS512" => &signature::RSA_PSS_SHA512,
                     _ => &signature::RSA_PKCS1_SHA256,
                 };
-                let mut signature = vec![0; key.public().modulus_len()];
+                let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(padding, &SystemRandom::new(), message.as_bytes(), &mut signature).unwrap();
                 base64(signature)
             }

@@ -94,16 +94,14 @@ async fn on_database(channel: &Channel, bearer: Option<&Bearer>, database: &str)
     let start = v1::TransactStreamStart { database: name(), ..Default::default() };
     let start = Some(v1::transact_stream_request::Request::Start(start));
     let chunk = Some(v1::read_chunk_request::Request::Query(query(database)));
-    let (read, next) = (v1::read_request::Request::Query, v1::next_request::Request::Query);
+    let read = v1::read_request::Request::Query;
     let mut outcomes = call_each! { channel, bearer;
         "QueryService/Query" Named(Reader), QueryRequest { database: db(), query: query(database).query };
         "QueryService/Read" Named(Reader), ReadRequest { request: Some(read(query(database))) };
         "QueryService/ReadChunk" Named(Reader), ReadChunkRequest { request: chunk };
-        "QueryService/Next" Named(Reader), NextRequest { request: Some(next(query(database))) };
         "QueryService/Explain" Unrestricted(Reader), ExplainRequest { query: Some(query(database)) };
         "QueryService/Pull" Named(Reader), PullRequest { database: db() };
         "QueryService/Speculate" Named(Reader), SpeculateRequest { database: db() };
-        "QueryService/With" Named(Reader), WithRequest { database: db() };
         "QueryService/Datoms" Named(Reader), DatomsRequest { database: db() };
         "QueryService/Log" Named(Reader), LogRequest { database: db() };
         "QueryService/IndexPull" Named(Reader), IndexPullRequest { database: db() };

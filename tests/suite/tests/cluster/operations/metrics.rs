@@ -9,8 +9,8 @@ use annals_suite::harness::{PATIENCE, accept, eventually, files, http_get, memor
 use annals_transport::telemetry::metrics::definitions::all;
 use annals_wire::v1;
 use annals_wire::v1::live_service_client::LiveServiceClient;
-use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_service_client::QueryServiceClient;
+use annals_wire::v1::read_chunk_request::Request as Asked;
 use tonic::Streaming;
 use tonic::codegen::tokio_stream;
 
@@ -87,8 +87,8 @@ async fn work(cluster: &Cluster) {
     let mut request = query("shop");
     let mut next = async |token: Option<bytes::Bytes>| {
         request.options.get_or_insert_default().resume_token = token.unwrap_or_default();
-        let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };
-        queries.next(asked).await.expect("a part").into_inner().chunk.map(|chunk| chunk.resume_token)
+        let asked = v1::ReadChunkRequest { request: Some(Asked::Query(request.clone())) };
+        queries.read_chunk(asked).await.expect("a part").into_inner().chunk.map(|chunk| chunk.resume_token)
     };
     let first = next(None).await;
     // The run behind the first part is kept, and gone when it is asked for again.

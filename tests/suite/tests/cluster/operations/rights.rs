@@ -4,9 +4,9 @@ use annals_client::Code;
 use annals_transport::{Channel, Identity, Role};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
-use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_input::Input;
 use annals_wire::v1::query_service_client::QueryServiceClient;
+use annals_wire::v1::read_chunk_request::Request as Asked;
 use annals_wire::{Message, from_status, v1};
 use tonic::{IntoRequest, Request};
 
@@ -87,14 +87,14 @@ async fn names_inside_of_requests(clerk: &Channel, admin: &Channel) {
         );
     }
     let mut request = query("wages");
-    let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };
-    let begun = QueryServiceClient::new(admin.clone()).next(asked).await.expect("a chunk").into_inner();
+    let asked = v1::ReadChunkRequest { request: Some(Asked::Query(request.clone())) };
+    let begun = QueryServiceClient::new(admin.clone()).read_chunk(asked).await.expect("a chunk").into_inner();
     let token = begun.chunk.expect("one of many").resume_token;
     request.options.as_mut().expect("made with options").resume_token = token;
-    let next = v1::NextRequest { request: Some(Asked::Query(request)) };
+    let next = v1::ReadChunkRequest { request: Some(Asked::Query(request)) };
     assert_eq!(
-        call(clerk, "QueryService/Next", next.clone().into_request()).await,
+        call(clerk, "QueryService/ReadChunk", next.clone().into_request()).await,
         Some(Code::CursorMismatch)
     );
-    assert_eq!(call(admin, "QueryService/Next", next.into_request()).await, None);
+    assert_eq!(call(admin, "QueryService/ReadChunk", next.into_request()).await, None);
 }

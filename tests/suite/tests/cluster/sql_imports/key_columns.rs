@@ -38,12 +38,9 @@ fn assert_outcomes(folder: &Folder, database: &str, cases: &[(&str, &str)]) {
     }
 }
 
-/// The warnings of `schema diff`, for a file that has no differences.
-fn warnings(folder: &Folder, database: &str) -> String {
+fn assert_dump_matches(folder: &Folder, database: &str) {
     folder.write("dump.edn", folder.ok(&["schema", "dump", database]));
-    let output = folder.output(&["schema", "diff", database, "dump.edn"]);
-    assert_eq!(ok(&output), "");
-    one_line(&errors(&output))
+    assert_eq!(folder.ok(&["schema", "diff", database, "dump.edn"]), "");
 }
 
 fn assert_columns_agree(folder: &Folder, source: &Sql) {
@@ -75,7 +72,7 @@ fn assert_columns_agree(folder: &Folder, source: &Sql) {
         ("[[:db/add [:login/id 2] :login/id 4]]", ":admin/login-target-check"),
     ];
     assert_outcomes(folder, "keys", &cases);
-    assert_eq!(warnings(folder, "keys"), "");
+    assert_dump_matches(folder, "keys");
 }
 
 #[test]
@@ -111,7 +108,6 @@ fn columns_are_compared_as_in_the_source() {
         &plan,
         &["coded.code: a later write of the 1 row with orphan keys must correct or retract the key"],
     );
-    assert_mentions(&warnings(&folder, "types"), &[":coded/code-ref disagrees", "[:coded/id 2]"]);
     let cases = [
         (r#"[{:coded/id 1 :coded/code "Ab"}]"#, ""),
         (r#"[{:coded/id 1 :coded/code "cd"}]"#, "ENTITY_PRED"),
@@ -120,7 +116,7 @@ fn columns_are_compared_as_in_the_source() {
         ("[[:db/retract [:coded/id 2] :coded/code]]", ""),
     ];
     assert_outcomes(&folder, "types", &cases);
-    assert_eq!(warnings(&folder, "types"), "");
+    assert_dump_matches(&folder, "types");
 }
 
 #[test]
@@ -145,7 +141,7 @@ fn rows_stay_writable_if_a_column_has_another_type_than_its_key() {
     }
     let plan = import(&folder, "mixed", &sqlite(&folder, "mixed.sqlite", &script), &["--foreign-keys"]);
     assert_mentions(&plan, &[":day/k is not compared with"]);
-    assert_eq!(warnings(&folder, "mixed"), "");
+    assert_dump_matches(&folder, "mixed");
     let cases = [
         (r#"[{:day/id 1 :db/doc "written"}]"#, ""),
         ("[{:day/id 1 :day/n 2}]", "ENTITY_PRED"),
@@ -174,7 +170,7 @@ fn strings_from_postgres_are_compared_as_their_type_and_collation_say() {
            INSERT INTO a VALUES ('c', 'i', 'b'); INSERT INTO r VALUES (1, 'c', 'I', 'b ');"#,
     );
     import(&folder, "strings", &source, &["--foreign-keys"]);
-    assert_eq!(warnings(&folder, "strings"), "");
+    assert_dump_matches(&folder, "strings");
     let cases = [r#":r/c "C""#, r#":r/i "i ""#, r#":r/b "B""#].map(|it| format!("[{{:r/id 1 {it}}}]"));
     assert_outcomes(&folder, "strings", &cases.each_ref().map(|it| (it.as_str(), "ENTITY_PRED")));
 }
@@ -206,9 +202,6 @@ async fn import_unchecked(folder: &Folder) -> Sql {
         "old",
         "[{:invoice/id 3 :invoice/branch 9 :invoice/payer 9} {:invoice/id 1 :invoice/payer 2}]",
     );
-    let gap = ":invoice/customer may lack the check of its key columns, which appear to be :invoice/branch :invoice/payer";
-    let rows = "#repairing-an-import): [:invoice/id 1] [:invoice/id 3]";
-    assert_mentions(&warnings(folder, "old"), &[gap, "annals import old SOURCE --foreign-keys", rows]);
     source
 }
 
@@ -216,7 +209,7 @@ const REPAIR: &str =
     r#"[{:invoice/id 1 :invoice/customer [:customer/name "second"]} [:db/retractEntity [:invoice/id 3]]]"#;
 
 fn assert_repaired(folder: &Folder) {
-    assert_eq!(warnings(folder, "old"), "");
+    assert_dump_matches(folder, "old");
     assert_outcomes(folder, "old", &[("[{:invoice/id 1 :invoice/payer 1}]", "ENTITY_PRED")]);
 }
 
@@ -226,8 +219,6 @@ async fn repeating_an_import_of_an_earlier_release_adds_the_checks() {
     let source = import_unchecked(&folder).await;
     let report = folder.ok(&["import", "old", &source.location, "--foreign-keys"]);
     assert_mentions(&report, &["its foreign keys are now enforced"]);
-    let left = warnings(&folder, "old");
-    assert!(left.ends_with("[:invoice/id 1] [:invoice/id 3]") && !left.contains("may lack"), "{left}");
     folder.transact("old", REPAIR);
     assert_repaired(&folder);
 }
@@ -245,56 +236,6 @@ async fn the_checks_can_be_copied_from_an_import_of_empty_tables() {
 }
 
 #[test]
-fn schema_diff_distinguishes_kept_columns_from_replaced_ones() {
-    let folder = Folder::serving(&["--memory"]);
-    import(&folder, "old", &sqlite(&folder, "old.sqlite", &[BILLING, ROWS, OTHERS].concat()), &[]);
-    let rules =
-        ["profile", "admin", "visit"].map(|it| format!("{{:db/id :{it}/login :db.ref/target :login/id}}"));
-    folder.transact("old", &format!("[{}] [[:db/add [:admin/id 2] :admin/id 3]]", rules.concat()));
-    let found = warnings(&folder, "old");
-    assert_mentions(&found, &["appear to be :profile/login-id", "appear to be :admin/id", "[:admin/id 3]"]);
-    assert!(!found.contains(":visit/") && !found.contains(":profile/login may disagree"), "{found}");
-}
-
-#[test]
-fn schema_diff_infers_columns_from_the_present_rows() {
-    let folder = Folder::serving(&["--memory"]);
-    let admins =
-        "CREATE TABLE login (id INT PRIMARY KEY); CREATE TABLE admin (id INT PRIMARY KEY REFERENCES login);";
-    let rows = String::from_iter(
-        (1..=3).map(|n| format!("{{:db/id \"{n}\" :login/id {n}}} {{:admin/id {n} :admin/login \"{n}\"}}")),
-    );
-    import(&folder, "old", &sqlite(&folder, "old.sqlite", admins), &[]);
-    folder.transact("old", "[{:db/id :admin/login :db.ref/target :login/id}]");
-    folder.transact("old", &format!("[{rows}] [[:db/add [:admin/id 3] :admin/id 4]]"));
-    folder.transact("old", "[{:db/id :login/id :db/ident :account/id}]");
-    let expected = [":admin/login may disagree", "[:admin/id 4]"];
-    assert_mentions(&warnings(&folder, "old"), &expected);
-
-    // An export has no annotations.
-    let annotated = folder.ok(&["query", "old", "[:find ?tx . :where [?tx :db/txInstant] [?tx :db/doc]]"]);
-    folder.transact("old", &format!("[[:db/retract {} :db/doc]]", annotated.trim()));
-    assert_mentions(&warnings(&folder, "old"), &expected);
-}
-
-#[test]
-fn schema_diff_lists_no_rows_if_several_columns_fit() {
-    let folder = Folder::serving(&["--memory"]);
-    let script = "
-        CREATE TABLE customer (branch INT, number INT, PRIMARY KEY (branch, number));
-        CREATE TABLE transfer (a INT, b INT, c INT, d INT,
-                               FOREIGN KEY (a, b) REFERENCES customer, FOREIGN KEY (c, d) REFERENCES customer);
-        INSERT INTO customer VALUES (1, 2), (1, 3); INSERT INTO transfer VALUES (1, 2, 1, 3);";
-    import(&folder, "old", &sqlite(&folder, "old.sqlite", script), &[]);
-    folder.transact(
-        "old",
-        "[{:db/id :transfer/customer :db.ref/target :customer/branch}] [{:transfer/a 1 :transfer/b 2}]",
-    );
-    let found = warnings(&folder, "old");
-    assert!(found.contains(":transfer/customer may lack") && !found.contains("appear to be"), "{found}");
-}
-
-#[test]
 fn a_file_repairs_a_broken_key_check() {
     let folder = Folder::serving(&["--memory"]);
     import(&folder, "d", &sqlite(&folder, "d.sqlite", &[BILLING, ROWS].concat()), &["--foreign-keys"]);
@@ -305,9 +246,8 @@ fn a_file_repairs_a_broken_key_check() {
         "d",
         &format!("[[:db/checked {t}] {{:db/id :invoice/customer-matches-columns? :db/fn {broken}}}]"),
     );
-    assert_mentions(&warnings(&folder, "d"), &["could not compare :invoice/customer"]);
     folder.ok("schema apply d good.edn --yes");
-    assert_eq!(warnings(&folder, "d"), "");
+    assert_eq!(folder.ok("schema diff d good.edn"), "");
 }
 
 #[test]

@@ -123,7 +123,7 @@ record Failure(String kind, String code, String message, String hint, Map<String
 
     /** Returns how long the server wants to be left alone. 0.3.0 also spells the detail with hyphens. */
     long requestedDelayNanos() {
-        String millis = details.getOrDefault("retry_after_ms", details.getOrDefault("retry-after-ms", ""));
+        String millis = details.getOrDefault("retry_after_ms", "");
         return millis.matches("\\d{1,9}") ? TimeUnit.MILLISECONDS.toNanos(Long.parseLong(millis)) : 0;
     }
 

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/query.proto.
  */
 export const file_annals_v1_query: GenFile = /*@__PURE__*/
-  fileDesc("ChVhbm5hbHMvdjEvcXVlcnkucHJvdG8SCWFubmFscy52MSK9AQoMUXVlcnlSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSDQoFcXVlcnkYAiABKAkSDAoEYXJncxgDIAMoCRIpCgdvcHRpb25zGAQgASgLMhguYW5uYWxzLnYxLlN0cmVhbU9wdGlvbnMSJQoGaW5wdXRzGAUgAygLMhUuYW5uYWxzLnYxLlF1ZXJ5SW5wdXQSEgoKcG9zaXRpb25hbBgGIAEoCCKXAQoKUXVlcnlJbnB1dBIhCgV2YWx1ZRgBIAEoCzIQLmFubmFscy52MS5WYWx1ZUgAEiwKCGRhdGFiYXNlGAIgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWVIABIgCgRyb3dzGAMgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASDQoDZWRuGAQgASgJSABCBwoFaW5wdXQilQEKDVF1ZXJ5UmVzcG9uc2USKQoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlckgAEiEKBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASKwoHdHJhaWxlchgDIAEoCzIYLmFubmFscy52MS5SZXN1bHRUcmFpbGVySABCCQoHbWVzc2FnZSLMAQoQUmVhZENodW5rUmVxdWVzdBIoCgVxdWVyeRgBIAEoCzIXLmFubmFscy52MS5RdWVyeVJlcXVlc3RIABIqCgZkYXRvbXMYAiABKAsyGC5hbm5hbHMudjEuRGF0b21zUmVxdWVzdEgAEiQKA2xvZxgDIAEoCzIVLmFubmFscy52MS5Mb2dSZXF1ZXN0SAASMQoKaW5kZXhfcHVsbBgEIAEoCzIbLmFubmFscy52MS5JbmRleFB1bGxSZXF1ZXN0SABCCQoHcmVxdWVzdCKIAQoRUmVhZENodW5rUmVzcG9uc2USJwoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlchIfCgVjaHVuaxgCIAEoCzIQLmFubmFscy52MS5DaHVuaxIpCgd0cmFpbGVyGAMgASgLMhguYW5uYWxzLnYxLlJlc3VsdFRyYWlsZXIixwEKC1JlYWRSZXF1ZXN0EigKBXF1ZXJ5GAEgASgLMhcuYW5uYWxzLnYxLlF1ZXJ5UmVxdWVzdEgAEioKBmRhdG9tcxgCIAEoCzIYLmFubmFscy52MS5EYXRvbXNSZXF1ZXN0SAASJAoDbG9nGAMgASgLMhUuYW5uYWxzLnYxLkxvZ1JlcXVlc3RIABIxCgppbmRleF9wdWxsGAQgASgLMhsuYW5uYWxzLnYxLkluZGV4UHVsbFJlcXVlc3RIAEIJCgdyZXF1ZXN0IpQBCgxSZWFkUmVzcG9uc2USKQoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlckgAEiEKBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASKwoHdHJhaWxlchgDIAEoCzIYLmFubmFscy52MS5SZXN1bHRUcmFpbGVySABCCQoHbWVzc2FnZSLHAQoLTmV4dFJlcXVlc3QSKAoFcXVlcnkYASABKAsyFy5hbm5hbHMudjEuUXVlcnlSZXF1ZXN0SAASKgoGZGF0b21zGAIgASgLMhguYW5uYWxzLnYxLkRhdG9tc1JlcXVlc3RIABIkCgNsb2cYAyABKAsyFS5hbm5hbHMudjEuTG9nUmVxdWVzdEgAEjEKCmluZGV4X3B1bGwYBCABKAsyGy5hbm5hbHMudjEuSW5kZXhQdWxsUmVxdWVzdEgAQgkKB3JlcXVlc3QigwEKDE5leHRSZXNwb25zZRInCgZoZWFkZXIYASABKAsyFy5hbm5hbHMudjEuUmVzdWx0SGVhZGVyEh8KBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rEikKB3RyYWlsZXIYAyABKAsyGC5hbm5hbHMudjEuUmVzdWx0VHJhaWxlciJJCg5FeHBsYWluUmVxdWVzdBImCgVxdWVyeRgBIAEoCzIXLmFubmFscy52MS5RdWVyeVJlcXVlc3QSDwoHYW5hbHl6ZRgCIAEoCCJTCg9FeHBsYWluUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSDwoHYmFzaXNfdBgCIAEoBBIMCgR0ZXh0GAMgASgJEgwKBGRhdGEYBCABKAkisQEKC1B1bGxSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSDwoHcGF0dGVybhgCIAEoCRIQCghlbnRpdGllcxgDIAMoCRISCgp0aW1lb3V0X21zGAQgASgNEikKC2VudGl0eV9yZWZzGAUgAygLMhQuYW5uYWxzLnYxLkVudGl0eVJlZhIUCgxhbnN3ZXJfYnl0ZXMYBiABKA0inQEKDFB1bGxSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEiAKBnZhbHVlcxgDIAMoCzIQLmFubmFscy52MS5WYWx1ZRIZChF0cmFuc2FjdGlvbl90b2tlbhgEIAEoDBIqCgh3YXJuaW5ncxgFIAMoCzIYLmFubmFscy52MS5XYXJuaW5nRGV0YWlsImgKEFNwZWN1bGF0ZVJlcXVlc3QSKgoIZGF0YWJhc2UYASABKAsyGC5hbm5hbHMudjEuRGF0YWJhc2VWYWx1ZRISCgp0aW1lb3V0X21zGAIgASgNEhQKDGFuc3dlcl9ieXRlcxgDIAEoDSKDAQoRU3BlY3VsYXRlUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSDwoHYmFzaXNfdBgCIAEoBBItCgdyZXBvcnRzGAMgAygLMhwuYW5uYWxzLnYxLlRyYW5zYWN0aW9uUmVwb3J0EhkKEXRyYW5zYWN0aW9uX3Rva2VuGAQgASgMIk0KC1dpdGhSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSEgoKdGltZW91dF9tcxgCIAEoDSJjCgxXaXRoUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSDwoHYmFzaXNfdBgCIAEoBBItCgdyZXBvcnRzGAMgAygLMhwuYW5uYWxzLnYxLlRyYW5zYWN0aW9uUmVwb3J0IvABCg1EYXRvbXNSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSIwoFaW5kZXgYAiABKA4yFC5hbm5hbHMudjEuSW5kZXhLaW5kEiMKBG1vZGUYAyABKA4yFS5hbm5hbHMudjEuRGF0b21zTW9kZRISCgpjb21wb25lbnRzGAQgAygJEikKB29wdGlvbnMYBSABKAsyGC5hbm5hbHMudjEuU3RyZWFtT3B0aW9ucxIqChBjb21wb25lbnRfdmFsdWVzGAYgAygLMhAuYW5uYWxzLnYxLlZhbHVlIpYBCg5EYXRvbXNSZXNwb25zZRIpCgZoZWFkZXIYASABKAsyFy5hbm5hbHMudjEuUmVzdWx0SGVhZGVySAASIQoFY2h1bmsYAiABKAsyEC5hbm5hbHMudjEuQ2h1bmtIABIrCgd0cmFpbGVyGAMgASgLMhguYW5uYWxzLnYxLlJlc3VsdFRyYWlsZXJIAEIJCgdtZXNzYWdlIvEBCgpMb2dSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSIgoEZnJvbRgCIAEoCzIULmFubmFscy52MS5UaW1lUG9pbnQSIAoCdG8YAyABKAsyFC5hbm5hbHMudjEuVGltZVBvaW50EikKB29wdGlvbnMYBCABKAsyGC5hbm5hbHMudjEuU3RyZWFtT3B0aW9ucxIjCgVzdGFydBgFIAEoCzIULmFubmFscy52MS5UaW1lUG9pbnQSIQoDZW5kGAYgASgLMhQuYW5uYWxzLnYxLlRpbWVQb2ludCKTAQoLTG9nUmVzcG9uc2USKQoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlckgAEiEKBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASKwoHdHJhaWxlchgDIAEoCzIYLmFubmFscy52MS5SZXN1bHRUcmFpbGVySABCCQoHbWVzc2FnZSLoAQoQSW5kZXhQdWxsUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEiMKBWluZGV4GAIgASgOMhQuYW5uYWxzLnYxLkluZGV4S2luZBIQCghzZWxlY3RvchgDIAEoCRINCgVzdGFydBgEIAMoCRIPCgdyZXZlcnNlGAUgASgIEikKB29wdGlvbnMYBiABKAsyGC5hbm5hbHMudjEuU3RyZWFtT3B0aW9ucxImCgxzdGFydF92YWx1ZXMYByADKAsyEC5hbm5hbHMudjEuVmFsdWUimQEKEUluZGV4UHVsbFJlc3BvbnNlEikKBmhlYWRlchgBIAEoCzIXLmFubmFscy52MS5SZXN1bHRIZWFkZXJIABIhCgVjaHVuaxgCIAEoCzIQLmFubmFscy52MS5DaHVua0gAEisKB3RyYWlsZXIYAyABKAsyGC5hbm5hbHMudjEuUmVzdWx0VHJhaWxlckgAQgkKB21lc3NhZ2UisAEKDUVudGl0eVJlcXVlc3QSKgoIZGF0YWJhc2UYASABKAsyGC5hbm5hbHMudjEuRGF0YWJhc2VWYWx1ZRIQCghlbnRpdGllcxgCIAMoCRIMCgRrZXlzGAMgAygJEhIKCnRpbWVvdXRfbXMYBCABKA0SKQoLZW50aXR5X3JlZnMYBSADKAsyFC5hbm5hbHMudjEuRW50aXR5UmVmEhQKDGFuc3dlcl9ieXRlcxgGIAEoDSJzCg5FbnRpdHlSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEiAKBnZhbHVlcxgDIAMoCzIQLmFubmFscy52MS5WYWx1ZRIZChF0cmFuc2FjdGlvbl90b2tlbhgEIAEoDCJQCg5EYlN0YXRzUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEhIKCnRpbWVvdXRfbXMYAiABKA0ihwEKD0RiU3RhdHNSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEg4KBmRhdG9tcxgDIAEoBBIPCgdjdXJyZW50GAQgASgEEi0KCmF0dHJpYnV0ZXMYBSADKAsyGS5hbm5hbHMudjEuQXR0cmlidXRlU3RhdHMiYgoOQXR0cmlidXRlU3RhdHMSDQoFaWRlbnQYASABKAkSDgoGZGF0b21zGAIgASgEEg8KB2N1cnJlbnQYAyABKAQSEAoIZW50aXRpZXMYBCABKAQSDgoGdmFsdWVzGAUgASgEKnsKCUluZGV4S2luZBIaChZJTkRFWF9LSU5EX1VOU1BFQ0lGSUVEEAASEwoPSU5ERVhfS0lORF9FQVZUEAESEwoPSU5ERVhfS0lORF9BRVZUEAISEwoPSU5ERVhfS0lORF9BVkVUEAMSEwoPSU5ERVhfS0lORF9WQUVUEAQqjAEKCkRhdG9tc01vZGUSGwoXREFUT01TX01PREVfVU5TUEVDSUZJRUQQABIWChJEQVRPTVNfTU9ERV9EQVRPTVMQARIUChBEQVRPTVNfTU9ERV9TRUVLEAISFQoRREFUT01TX01PREVfUkFOR0UQAxIcChhEQVRPTVNfTU9ERV9SRVZFUlNFX1NFRUsQBDLIBgoMUXVlcnlTZXJ2aWNlEjwKBVF1ZXJ5EhcuYW5uYWxzLnYxLlF1ZXJ5UmVxdWVzdBoYLmFubmFscy52MS5RdWVyeVJlc3BvbnNlMAESRgoJUmVhZENodW5rEhsuYW5uYWxzLnYxLlJlYWRDaHVua1JlcXVlc3QaHC5hbm5hbHMudjEuUmVhZENodW5rUmVzcG9uc2USOQoEUmVhZBIWLmFubmFscy52MS5SZWFkUmVxdWVzdBoXLmFubmFscy52MS5SZWFkUmVzcG9uc2UwARI3CgROZXh0EhYuYW5uYWxzLnYxLk5leHRSZXF1ZXN0GhcuYW5uYWxzLnYxLk5leHRSZXNwb25zZRJACgdFeHBsYWluEhkuYW5uYWxzLnYxLkV4cGxhaW5SZXF1ZXN0GhouYW5uYWxzLnYxLkV4cGxhaW5SZXNwb25zZRI3CgRQdWxsEhYuYW5uYWxzLnYxLlB1bGxSZXF1ZXN0GhcuYW5uYWxzLnYxLlB1bGxSZXNwb25zZRJGCglTcGVjdWxhdGUSGy5hbm5hbHMudjEuU3BlY3VsYXRlUmVxdWVzdBocLmFubmFscy52MS5TcGVjdWxhdGVSZXNwb25zZRI3CgRXaXRoEhYuYW5uYWxzLnYxLldpdGhSZXF1ZXN0GhcuYW5uYWxzLnYxLldpdGhSZXNwb25zZRI/CgZEYXRvbXMSGC5hbm5hbHMudjEuRGF0b21zUmVxdWVzdBoZLmFubmFscy52MS5EYXRvbXNSZXNwb25zZTABEjYKA0xvZxIVLmFubmFscy52MS5Mb2dSZXF1ZXN0GhYuYW5uYWxzLnYxLkxvZ1Jlc3BvbnNlMAESSAoJSW5kZXhQdWxsEhsuYW5uYWxzLnYxLkluZGV4UHVsbFJlcXVlc3QaHC5hbm5hbHMudjEuSW5kZXhQdWxsUmVzcG9uc2UwARI9CgZFbnRpdHkSGC5hbm5hbHMudjEuRW50aXR5UmVxdWVzdBoZLmFubmFscy52MS5FbnRpdHlSZXNwb25zZRJACgdEYlN0YXRzEhkuYW5uYWxzLnYxLkRiU3RhdHNSZXF1ZXN0GhouYW5uYWxzLnYxLkRiU3RhdHNSZXNwb25zZUIhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_error, file_annals_v1_value]);
+  fileDesc("ChVhbm5hbHMvdjEvcXVlcnkucHJvdG8SCWFubmFscy52MSK9AQoMUXVlcnlSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSDQoFcXVlcnkYAiABKAkSDAoEYXJncxgDIAMoCRIpCgdvcHRpb25zGAQgASgLMhguYW5uYWxzLnYxLlN0cmVhbU9wdGlvbnMSJQoGaW5wdXRzGAUgAygLMhUuYW5uYWxzLnYxLlF1ZXJ5SW5wdXQSEgoKcG9zaXRpb25hbBgGIAEoCCKXAQoKUXVlcnlJbnB1dBIhCgV2YWx1ZRgBIAEoCzIQLmFubmFscy52MS5WYWx1ZUgAEiwKCGRhdGFiYXNlGAIgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWVIABIgCgRyb3dzGAMgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASDQoDZWRuGAQgASgJSABCBwoFaW5wdXQilQEKDVF1ZXJ5UmVzcG9uc2USKQoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlckgAEiEKBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASKwoHdHJhaWxlchgDIAEoCzIYLmFubmFscy52MS5SZXN1bHRUcmFpbGVySABCCQoHbWVzc2FnZSLMAQoQUmVhZENodW5rUmVxdWVzdBIoCgVxdWVyeRgBIAEoCzIXLmFubmFscy52MS5RdWVyeVJlcXVlc3RIABIqCgZkYXRvbXMYAiABKAsyGC5hbm5hbHMudjEuRGF0b21zUmVxdWVzdEgAEiQKA2xvZxgDIAEoCzIVLmFubmFscy52MS5Mb2dSZXF1ZXN0SAASMQoKaW5kZXhfcHVsbBgEIAEoCzIbLmFubmFscy52MS5JbmRleFB1bGxSZXF1ZXN0SABCCQoHcmVxdWVzdCKIAQoRUmVhZENodW5rUmVzcG9uc2USJwoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlchIfCgVjaHVuaxgCIAEoCzIQLmFubmFscy52MS5DaHVuaxIpCgd0cmFpbGVyGAMgASgLMhguYW5uYWxzLnYxLlJlc3VsdFRyYWlsZXIixwEKC1JlYWRSZXF1ZXN0EigKBXF1ZXJ5GAEgASgLMhcuYW5uYWxzLnYxLlF1ZXJ5UmVxdWVzdEgAEioKBmRhdG9tcxgCIAEoCzIYLmFubmFscy52MS5EYXRvbXNSZXF1ZXN0SAASJAoDbG9nGAMgASgLMhUuYW5uYWxzLnYxLkxvZ1JlcXVlc3RIABIxCgppbmRleF9wdWxsGAQgASgLMhsuYW5uYWxzLnYxLkluZGV4UHVsbFJlcXVlc3RIAEIJCgdyZXF1ZXN0IpQBCgxSZWFkUmVzcG9uc2USKQoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlckgAEiEKBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASKwoHdHJhaWxlchgDIAEoCzIYLmFubmFscy52MS5SZXN1bHRUcmFpbGVySABCCQoHbWVzc2FnZSJJCg5FeHBsYWluUmVxdWVzdBImCgVxdWVyeRgBIAEoCzIXLmFubmFscy52MS5RdWVyeVJlcXVlc3QSDwoHYW5hbHl6ZRgCIAEoCCJTCg9FeHBsYWluUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSDwoHYmFzaXNfdBgCIAEoBBIMCgR0ZXh0GAMgASgJEgwKBGRhdGEYBCABKAkisQEKC1B1bGxSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSDwoHcGF0dGVybhgCIAEoCRIQCghlbnRpdGllcxgDIAMoCRISCgp0aW1lb3V0X21zGAQgASgNEikKC2VudGl0eV9yZWZzGAUgAygLMhQuYW5uYWxzLnYxLkVudGl0eVJlZhIUCgxhbnN3ZXJfYnl0ZXMYBiABKA0inQEKDFB1bGxSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEiAKBnZhbHVlcxgDIAMoCzIQLmFubmFscy52MS5WYWx1ZRIZChF0cmFuc2FjdGlvbl90b2tlbhgEIAEoDBIqCgh3YXJuaW5ncxgFIAMoCzIYLmFubmFscy52MS5XYXJuaW5nRGV0YWlsImgKEFNwZWN1bGF0ZVJlcXVlc3QSKgoIZGF0YWJhc2UYASABKAsyGC5hbm5hbHMudjEuRGF0YWJhc2VWYWx1ZRISCgp0aW1lb3V0X21zGAIgASgNEhQKDGFuc3dlcl9ieXRlcxgDIAEoDSKDAQoRU3BlY3VsYXRlUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSDwoHYmFzaXNfdBgCIAEoBBItCgdyZXBvcnRzGAMgAygLMhwuYW5uYWxzLnYxLlRyYW5zYWN0aW9uUmVwb3J0EhkKEXRyYW5zYWN0aW9uX3Rva2VuGAQgASgMIvABCg1EYXRvbXNSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSIwoFaW5kZXgYAiABKA4yFC5hbm5hbHMudjEuSW5kZXhLaW5kEiMKBG1vZGUYAyABKA4yFS5hbm5hbHMudjEuRGF0b21zTW9kZRISCgpjb21wb25lbnRzGAQgAygJEikKB29wdGlvbnMYBSABKAsyGC5hbm5hbHMudjEuU3RyZWFtT3B0aW9ucxIqChBjb21wb25lbnRfdmFsdWVzGAYgAygLMhAuYW5uYWxzLnYxLlZhbHVlIpYBCg5EYXRvbXNSZXNwb25zZRIpCgZoZWFkZXIYASABKAsyFy5hbm5hbHMudjEuUmVzdWx0SGVhZGVySAASIQoFY2h1bmsYAiABKAsyEC5hbm5hbHMudjEuQ2h1bmtIABIrCgd0cmFpbGVyGAMgASgLMhguYW5uYWxzLnYxLlJlc3VsdFRyYWlsZXJIAEIJCgdtZXNzYWdlIvEBCgpMb2dSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSIgoEZnJvbRgCIAEoCzIULmFubmFscy52MS5UaW1lUG9pbnQSIAoCdG8YAyABKAsyFC5hbm5hbHMudjEuVGltZVBvaW50EikKB29wdGlvbnMYBCABKAsyGC5hbm5hbHMudjEuU3RyZWFtT3B0aW9ucxIjCgVzdGFydBgFIAEoCzIULmFubmFscy52MS5UaW1lUG9pbnQSIQoDZW5kGAYgASgLMhQuYW5uYWxzLnYxLlRpbWVQb2ludCKTAQoLTG9nUmVzcG9uc2USKQoGaGVhZGVyGAEgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlckgAEiEKBWNodW5rGAIgASgLMhAuYW5uYWxzLnYxLkNodW5rSAASKwoHdHJhaWxlchgDIAEoCzIYLmFubmFscy52MS5SZXN1bHRUcmFpbGVySABCCQoHbWVzc2FnZSLoAQoQSW5kZXhQdWxsUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEiMKBWluZGV4GAIgASgOMhQuYW5uYWxzLnYxLkluZGV4S2luZBIQCghzZWxlY3RvchgDIAEoCRINCgVzdGFydBgEIAMoCRIPCgdyZXZlcnNlGAUgASgIEikKB29wdGlvbnMYBiABKAsyGC5hbm5hbHMudjEuU3RyZWFtT3B0aW9ucxImCgxzdGFydF92YWx1ZXMYByADKAsyEC5hbm5hbHMudjEuVmFsdWUimQEKEUluZGV4UHVsbFJlc3BvbnNlEikKBmhlYWRlchgBIAEoCzIXLmFubmFscy52MS5SZXN1bHRIZWFkZXJIABIhCgVjaHVuaxgCIAEoCzIQLmFubmFscy52MS5DaHVua0gAEisKB3RyYWlsZXIYAyABKAsyGC5hbm5hbHMudjEuUmVzdWx0VHJhaWxlckgAQgkKB21lc3NhZ2UisAEKDUVudGl0eVJlcXVlc3QSKgoIZGF0YWJhc2UYASABKAsyGC5hbm5hbHMudjEuRGF0YWJhc2VWYWx1ZRIQCghlbnRpdGllcxgCIAMoCRIMCgRrZXlzGAMgAygJEhIKCnRpbWVvdXRfbXMYBCABKA0SKQoLZW50aXR5X3JlZnMYBSADKAsyFC5hbm5hbHMudjEuRW50aXR5UmVmEhQKDGFuc3dlcl9ieXRlcxgGIAEoDSJzCg5FbnRpdHlSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEiAKBnZhbHVlcxgDIAMoCzIQLmFubmFscy52MS5WYWx1ZRIZChF0cmFuc2FjdGlvbl90b2tlbhgEIAEoDCJQCg5EYlN0YXRzUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEhIKCnRpbWVvdXRfbXMYAiABKA0ihwEKD0RiU3RhdHNSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEg4KBmRhdG9tcxgDIAEoBBIPCgdjdXJyZW50GAQgASgEEi0KCmF0dHJpYnV0ZXMYBSADKAsyGS5hbm5hbHMudjEuQXR0cmlidXRlU3RhdHMiYgoOQXR0cmlidXRlU3RhdHMSDQoFaWRlbnQYASABKAkSDgoGZGF0b21zGAIgASgEEg8KB2N1cnJlbnQYAyABKAQSEAoIZW50aXRpZXMYBCABKAQSDgoGdmFsdWVzGAUgASgEKnsKCUluZGV4S2luZBIaChZJTkRFWF9LSU5EX1VOU1BFQ0lGSUVEEAASEwoPSU5ERVhfS0lORF9FQVZUEAESEwoPSU5ERVhfS0lORF9BRVZUEAISEwoPSU5ERVhfS0lORF9BVkVUEAMSEwoPSU5ERVhfS0lORF9WQUVUEAQqjAEKCkRhdG9tc01vZGUSGwoXREFUT01TX01PREVfVU5TUEVDSUZJRUQQABIWChJEQVRPTVNfTU9ERV9EQVRPTVMQARIUChBEQVRPTVNfTU9ERV9TRUVLEAISFQoRREFUT01TX01PREVfUkFOR0UQAxIcChhEQVRPTVNfTU9ERV9SRVZFUlNFX1NFRUsQBDLWBQoMUXVlcnlTZXJ2aWNlEjwKBVF1ZXJ5EhcuYW5uYWxzLnYxLlF1ZXJ5UmVxdWVzdBoYLmFubmFscy52MS5RdWVyeVJlc3BvbnNlMAESRgoJUmVhZENodW5rEhsuYW5uYWxzLnYxLlJlYWRDaHVua1JlcXVlc3QaHC5hbm5hbHMudjEuUmVhZENodW5rUmVzcG9uc2USOQoEUmVhZBIWLmFubmFscy52MS5SZWFkUmVxdWVzdBoXLmFubmFscy52MS5SZWFkUmVzcG9uc2UwARJACgdFeHBsYWluEhkuYW5uYWxzLnYxLkV4cGxhaW5SZXF1ZXN0GhouYW5uYWxzLnYxLkV4cGxhaW5SZXNwb25zZRI3CgRQdWxsEhYuYW5uYWxzLnYxLlB1bGxSZXF1ZXN0GhcuYW5uYWxzLnYxLlB1bGxSZXNwb25zZRJGCglTcGVjdWxhdGUSGy5hbm5hbHMudjEuU3BlY3VsYXRlUmVxdWVzdBocLmFubmFscy52MS5TcGVjdWxhdGVSZXNwb25zZRI/CgZEYXRvbXMSGC5hbm5hbHMudjEuRGF0b21zUmVxdWVzdBoZLmFubmFscy52MS5EYXRvbXNSZXNwb25zZTABEjYKA0xvZxIVLmFubmFscy52MS5Mb2dSZXF1ZXN0GhYuYW5uYWxzLnYxLkxvZ1Jlc3BvbnNlMAESSAoJSW5kZXhQdWxsEhsuYW5uYWxzLnYxLkluZGV4UHVsbFJlcXVlc3QaHC5hbm5hbHMudjEuSW5kZXhQdWxsUmVzcG9uc2UwARI9CgZFbnRpdHkSGC5hbm5hbHMudjEuRW50aXR5UmVxdWVzdBoZLmFubmFscy52MS5FbnRpdHlSZXNwb25zZRJACgdEYlN0YXRzEhkuYW5uYWxzLnYxLkRiU3RhdHNSZXF1ZXN0GhouYW5uYWxzLnYxLkRiU3RhdHNSZXNwb25zZUIhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_error, file_annals_v1_value]);
 
 /**
  * @generated from message annals.v1.QueryRequest
@@ -316,81 +316,6 @@ export const ReadResponseSchema: GenMessage<ReadResponse> = /*@__PURE__*/
   messageDesc(file_annals_v1_query, 6);
 
 /**
- * @generated from message annals.v1.NextRequest
- */
-export type NextRequest = Message<"annals.v1.NextRequest"> & {
-  /**
-   * The original request, unchanged except for `options.resume_token`. The token gives the position, and is empty for
-   * the first chunk.
-   *
-   * @generated from oneof annals.v1.NextRequest.request
-   */
-  request: {
-    /**
-     * @generated from field: annals.v1.QueryRequest query = 1;
-     */
-    value: QueryRequest;
-    case: "query";
-  } | {
-    /**
-     * @generated from field: annals.v1.DatomsRequest datoms = 2;
-     */
-    value: DatomsRequest;
-    case: "datoms";
-  } | {
-    /**
-     * @generated from field: annals.v1.LogRequest log = 3;
-     */
-    value: LogRequest;
-    case: "log";
-  } | {
-    /**
-     * @generated from field: annals.v1.IndexPullRequest index_pull = 4;
-     */
-    value: IndexPullRequest;
-    case: "indexPull";
-  } | { case: undefined; value?: undefined };
-};
-
-/**
- * Describes the message annals.v1.NextRequest.
- * Use `create(NextRequestSchema)` to create a new message.
- */
-export const NextRequestSchema: GenMessage<NextRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 7);
-
-/**
- * @generated from message annals.v1.NextResponse
- */
-export type NextResponse = Message<"annals.v1.NextResponse"> & {
-  /**
-   * Set only with the first chunk.
-   *
-   * @generated from field: annals.v1.ResultHeader header = 1;
-   */
-  header?: ResultHeader | undefined;
-
-  /**
-   * @generated from field: annals.v1.Chunk chunk = 2;
-   */
-  chunk?: Chunk | undefined;
-
-  /**
-   * Set only with the last chunk.
-   *
-   * @generated from field: annals.v1.ResultTrailer trailer = 3;
-   */
-  trailer?: ResultTrailer | undefined;
-};
-
-/**
- * Describes the message annals.v1.NextResponse.
- * Use `create(NextResponseSchema)` to create a new message.
- */
-export const NextResponseSchema: GenMessage<NextResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 8);
-
-/**
  * @generated from message annals.v1.ExplainRequest
  */
 export type ExplainRequest = Message<"annals.v1.ExplainRequest"> & {
@@ -414,7 +339,7 @@ export type ExplainRequest = Message<"annals.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 9);
+  messageDesc(file_annals_v1_query, 7);
 
 /**
  * @generated from message annals.v1.ExplainResponse
@@ -454,7 +379,7 @@ export type ExplainResponse = Message<"annals.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 10);
+  messageDesc(file_annals_v1_query, 8);
 
 /**
  * @generated from message annals.v1.PullRequest
@@ -507,7 +432,7 @@ export type PullRequest = Message<"annals.v1.PullRequest"> & {
  * Use `create(PullRequestSchema)` to create a new message.
  */
 export const PullRequestSchema: GenMessage<PullRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 11);
+  messageDesc(file_annals_v1_query, 9);
 
 /**
  * @generated from message annals.v1.PullResponse
@@ -554,7 +479,7 @@ export type PullResponse = Message<"annals.v1.PullResponse"> & {
  * Use `create(PullResponseSchema)` to create a new message.
  */
 export const PullResponseSchema: GenMessage<PullResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 12);
+  messageDesc(file_annals_v1_query, 10);
 
 /**
  * @generated from message annals.v1.SpeculateRequest
@@ -588,7 +513,7 @@ export type SpeculateRequest = Message<"annals.v1.SpeculateRequest"> & {
  * Use `create(SpeculateRequestSchema)` to create a new message.
  */
 export const SpeculateRequestSchema: GenMessage<SpeculateRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 13);
+  messageDesc(file_annals_v1_query, 11);
 
 /**
  * @generated from message annals.v1.SpeculateResponse
@@ -629,66 +554,7 @@ export type SpeculateResponse = Message<"annals.v1.SpeculateResponse"> & {
  * Use `create(SpeculateResponseSchema)` to create a new message.
  */
 export const SpeculateResponseSchema: GenMessage<SpeculateResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 14);
-
-/**
- * @generated from message annals.v1.WithRequest
- */
-export type WithRequest = Message<"annals.v1.WithRequest"> & {
-  /**
-   * The database value, including the speculative transactions.
-   *
-   * @generated from field: annals.v1.DatabaseValue database = 1;
-   */
-  database?: DatabaseValue | undefined;
-
-  /**
-   * The timeout of the request, in milliseconds.
-   *
-   * @generated from field: uint32 timeout_ms = 2;
-   */
-  timeoutMs: number;
-};
-
-/**
- * Describes the message annals.v1.WithRequest.
- * Use `create(WithRequestSchema)` to create a new message.
- */
-export const WithRequestSchema: GenMessage<WithRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 15);
-
-/**
- * @generated from message annals.v1.WithResponse
- */
-export type WithResponse = Message<"annals.v1.WithResponse"> & {
-  /**
-   * The incarnation of the database (16 bytes).
-   *
-   * @generated from field: bytes incarnation = 1;
-   */
-  incarnation: Uint8Array;
-
-  /**
-   * The basis t before the first speculative transaction.
-   *
-   * @generated from field: uint64 basis_t = 2;
-   */
-  basisT: bigint;
-
-  /**
-   * One report per transaction. `lineage` is not set.
-   *
-   * @generated from field: repeated annals.v1.TransactionReport reports = 3;
-   */
-  reports: TransactionReport[];
-};
-
-/**
- * Describes the message annals.v1.WithResponse.
- * Use `create(WithResponseSchema)` to create a new message.
- */
-export const WithResponseSchema: GenMessage<WithResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 16);
+  messageDesc(file_annals_v1_query, 12);
 
 /**
  * @generated from message annals.v1.DatomsRequest
@@ -739,7 +605,7 @@ export type DatomsRequest = Message<"annals.v1.DatomsRequest"> & {
  * Use `create(DatomsRequestSchema)` to create a new message.
  */
 export const DatomsRequestSchema: GenMessage<DatomsRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 17);
+  messageDesc(file_annals_v1_query, 13);
 
 /**
  * @generated from message annals.v1.DatomsResponse
@@ -774,7 +640,7 @@ export type DatomsResponse = Message<"annals.v1.DatomsResponse"> & {
  * Use `create(DatomsResponseSchema)` to create a new message.
  */
 export const DatomsResponseSchema: GenMessage<DatomsResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 18);
+  messageDesc(file_annals_v1_query, 14);
 
 /**
  * @generated from message annals.v1.LogRequest
@@ -826,7 +692,7 @@ export type LogRequest = Message<"annals.v1.LogRequest"> & {
  * Use `create(LogRequestSchema)` to create a new message.
  */
 export const LogRequestSchema: GenMessage<LogRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 19);
+  messageDesc(file_annals_v1_query, 15);
 
 /**
  * @generated from message annals.v1.LogResponse
@@ -861,7 +727,7 @@ export type LogResponse = Message<"annals.v1.LogResponse"> & {
  * Use `create(LogResponseSchema)` to create a new message.
  */
 export const LogResponseSchema: GenMessage<LogResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 20);
+  messageDesc(file_annals_v1_query, 16);
 
 /**
  * @generated from message annals.v1.IndexPullRequest
@@ -922,7 +788,7 @@ export type IndexPullRequest = Message<"annals.v1.IndexPullRequest"> & {
  * Use `create(IndexPullRequestSchema)` to create a new message.
  */
 export const IndexPullRequestSchema: GenMessage<IndexPullRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 21);
+  messageDesc(file_annals_v1_query, 17);
 
 /**
  * The result has one column with one value per entity. The value is nil if the pattern matches nothing.
@@ -959,7 +825,7 @@ export type IndexPullResponse = Message<"annals.v1.IndexPullResponse"> & {
  * Use `create(IndexPullResponseSchema)` to create a new message.
  */
 export const IndexPullResponseSchema: GenMessage<IndexPullResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 22);
+  messageDesc(file_annals_v1_query, 18);
 
 /**
  * @generated from message annals.v1.EntityRequest
@@ -1013,7 +879,7 @@ export type EntityRequest = Message<"annals.v1.EntityRequest"> & {
  * Use `create(EntityRequestSchema)` to create a new message.
  */
 export const EntityRequestSchema: GenMessage<EntityRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 23);
+  messageDesc(file_annals_v1_query, 19);
 
 /**
  * @generated from message annals.v1.EntityResponse
@@ -1054,7 +920,7 @@ export type EntityResponse = Message<"annals.v1.EntityResponse"> & {
  * Use `create(EntityResponseSchema)` to create a new message.
  */
 export const EntityResponseSchema: GenMessage<EntityResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 24);
+  messageDesc(file_annals_v1_query, 20);
 
 /**
  * @generated from message annals.v1.DbStatsRequest
@@ -1078,7 +944,7 @@ export type DbStatsRequest = Message<"annals.v1.DbStatsRequest"> & {
  * Use `create(DbStatsRequestSchema)` to create a new message.
  */
 export const DbStatsRequestSchema: GenMessage<DbStatsRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 25);
+  messageDesc(file_annals_v1_query, 21);
 
 /**
  * @generated from message annals.v1.DbStatsResponse
@@ -1125,7 +991,7 @@ export type DbStatsResponse = Message<"annals.v1.DbStatsResponse"> & {
  * Use `create(DbStatsResponseSchema)` to create a new message.
  */
 export const DbStatsResponseSchema: GenMessage<DbStatsResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 26);
+  messageDesc(file_annals_v1_query, 22);
 
 /**
  * The statistics of one attribute.
@@ -1172,7 +1038,7 @@ export type AttributeStats = Message<"annals.v1.AttributeStats"> & {
  * Use `create(AttributeStatsSchema)` to create a new message.
  */
 export const AttributeStatsSchema: GenMessage<AttributeStats> = /*@__PURE__*/
-  messageDesc(file_annals_v1_query, 27);
+  messageDesc(file_annals_v1_query, 23);
 
 /**
  * An index, named after its sort order: entity (E), attribute (A), value (V) and transaction (T).
@@ -1298,16 +1164,6 @@ export const QueryService: GenService<{
     output: typeof ReadResponseSchema;
   },
   /**
-   * Equivalent to ReadChunk.
-   *
-   * @generated from rpc annals.v1.QueryService.Next
-   */
-  next: {
-    methodKind: "unary";
-    input: typeof NextRequestSchema;
-    output: typeof NextResponseSchema;
-  },
-  /**
    * Returns the plan of a query instead of its rows. With `analyze`, also runs the query and returns execution
    * statistics.
    *
@@ -1337,16 +1193,6 @@ export const QueryService: GenService<{
     methodKind: "unary";
     input: typeof SpeculateRequestSchema;
     output: typeof SpeculateResponseSchema;
-  },
-  /**
-   * Equivalent to Speculate.
-   *
-   * @generated from rpc annals.v1.QueryService.With
-   */
-  with: {
-    methodKind: "unary";
-    input: typeof WithRequestSchema;
-    output: typeof WithResponseSchema;
   },
   /**
    * Streams the datoms of an index, in index order.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use annals_db::{Attribute, Cardinality, CompactSort, Db, Index, Value};
 use annals_edn::Error;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::{HasValue, Lookups, Test, any};
 use crate::database_hooks::predicate::call::Part;
@@ -109,7 +109,7 @@ impl Binder<'_> {
     }
 
     /// The test for having one of `values`. For a unique attribute, its few holders are looked up now.
-    fn has(&self, a: &Arc<Attribute>, mut values: SmallVec<[Value; 1]>) -> Result<Test, Unbound> {
+    fn has(&self, a: &Arc<Attribute>, mut values: SmallVec<Value, 1>) -> Result<Test, Unbound> {
         if a.unique.is_none() && !values.is_empty() {
             values.compact().sort_by(Value::cmp_index);
             return Ok(Test::Has(HasValue { a: a.id, many: a.cardinality == Cardinality::Many, values }));
@@ -132,18 +132,18 @@ impl Binder<'_> {
     }
 
     /// The value of a constant, or the elements of a collection.
-    fn alternatives(&self, constant: &Constant) -> SmallVec<[Datum; 1]> {
+    fn alternatives(&self, constant: &Constant) -> SmallVec<Datum, 1> {
         match constant {
-            Constant::Literal(value) => smallvec![value.clone()],
+            Constant::Literal(value) => SmallVec::from([value.clone()]),
             Constant::Input(at) if self.collections.contains(at) => {
                 self.inputs[*at].items().unwrap_or_default().into()
             }
-            Constant::Input(at) => smallvec![self.inputs[*at].clone()],
+            Constant::Input(at) => SmallVec::from([self.inputs[*at].clone()]),
         }
     }
 
     /// The entities that a constant identifies.
-    fn entities(&self, constant: &Constant) -> Result<SmallVec<[u64; 2]>, Unbound> {
+    fn entities(&self, constant: &Constant) -> Result<SmallVec<u64, 2>, Unbound> {
         let mut entities = SmallVec::new();
         for value in self.alternatives(constant) {
             match (identify::entity(self.db, &value)?, constant) {
@@ -155,7 +155,7 @@ impl Binder<'_> {
     }
 
     /// The values of `a` that a constant stands for.
-    fn values(&self, a: &Attribute, constant: &Constant) -> Result<SmallVec<[Value; 1]>, Unbound> {
+    fn values(&self, a: &Attribute, constant: &Constant) -> Result<SmallVec<Value, 1>, Unbound> {
         if a.is_ref() {
             return Ok(references(&self.entities(constant)?));
         }
@@ -167,11 +167,11 @@ impl Binder<'_> {
     }
 }
 
-fn references(entities: &[u64]) -> SmallVec<[Value; 1]> {
+fn references(entities: &[u64]) -> SmallVec<Value, 1> {
     entities.iter().map(|e| Value::Ref(annals_db::EntityId(*e))).collect()
 }
 
-fn among(mut entities: SmallVec<[u64; 2]>) -> Test {
+fn among(mut entities: SmallVec<u64, 2>) -> Test {
     entities.compact().sort_unstable();
     entities.dedup();
     if entities.is_empty() { Test::Const(false) } else { Test::Among(entities) }

@@ -60,10 +60,8 @@ impl<Q: QueryService, T: TransactService> Methods for (Q, T) {
             Some("Pull") => unary(request, out, |request| queries.pull(request)),
             Some("Entity") => unary(request, out, |request| queries.entity(request)),
             Some("ReadChunk") => unary(request, out, |request| queries.read_chunk(request)),
-            Some("Next") => unary(request, out, |request| queries.next(request)),
             Some("Explain") => unary(request, out, |request| queries.explain(request)),
             Some("Speculate") => unary(request, out, |request| queries.speculate(request)),
-            Some("With") => unary(request, out, |request| queries.with(request)),
             Some("DbStats") => unary(request, out, |request| queries.db_stats(request)),
             Some(_) => {
                 let error = Error::new(Code::Unsupported, "this method cannot be multiplexed");

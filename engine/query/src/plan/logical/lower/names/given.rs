@@ -5,7 +5,7 @@ use annals_db::schema::TupleKind;
 use annals_db::{AttrId, Attribute, ValueType};
 use annals_edn::{Edn, Node as Form};
 use rustc_hash::FxHashMap;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::functions::{Function, search};
 use crate::plan::logical::lower::Lowering;
@@ -51,7 +51,7 @@ impl PossibleValues {
     }
 }
 
-pub(super) type GivenByNode = SmallVec<[(VarId, PossibleValues); 4]>;
+pub(super) type GivenByNode = SmallVec<(VarId, PossibleValues), 4>;
 
 /// The possible values of each variable.
 pub(super) type PossibleValuesByVariable = FxHashMap<VarId, PossibleValues>;
@@ -225,10 +225,10 @@ fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
         Function::GetSome if slot == 0 => INTEGERS,
         _ => INTEGERS | NAMES | bigints,
     };
-    let slots: SmallVec<[Option<VarId>; 4]> = match binding {
+    let slots: SmallVec<Option<VarId>, 4> = match binding {
         Binding::Blank => SmallVec::new(),
-        Binding::Scalar(var) => smallvec![Some(*var)],
-        Binding::Collection(var) => smallvec![*var],
+        Binding::Scalar(var) => SmallVec::from([Some(*var)]),
+        Binding::Collection(var) => SmallVec::from([*var]),
         Binding::Tuple(slots) | Binding::Relation(slots) => slots.iter().copied().collect(),
     };
     let bound = slots.into_iter().enumerate().filter_map(|(slot, var)| Some((var?, slot)));

@@ -23,7 +23,7 @@ pub(super) enum NodePosition {
     Side(bool),
 }
 
-type PlacesInNode = SmallVec<[(NodePosition, VarId, RestrictedPlace); 4]>;
+type PlacesInNode = SmallVec<(NodePosition, VarId, RestrictedPlace), 4>;
 
 /// The variables that occur in restricted positions, including in nested clauses.
 #[derive(Default)]
