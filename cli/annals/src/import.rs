@@ -6,22 +6,17 @@
 //! then sent individually, after an empty transaction that takes the id of the batch. A resumed run sends the batch
 //! again and learns from the response which of the two happened.
 //!
-//! Before anything is written, the records are compared with the database ([`survey`]), so that they neither refer to
-//! missing entities nor change those of another table ([`namespace`]). Then the attributes are declared
-//! ([`declarations`]), and the former names of an export are restored ([`aliases`]).
+//! The modules, from the lowest layer to the highest:
 //!
-//! A file is imported once, or repeatedly if that cannot create duplicates ([`runs`]). An [`earlier`] run counts only as
-//! far as the database still has its entities ([`presence`]). After an [`undo`], their ids need a [`revival`].
-//!
-//! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
-//! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
-//! written to a file for correction ([`rejects_file`]). Gzip and Parquet files are converted first ([`unpack`]).
-//! Lists of numbers for bytes attributes become [`vectors`].
-//!
-//! A large import that only adds entities is not sent, but loaded in [`bulk`]; [`path`] decides that.
-//!
-//! A [`sql`] database, which [`location`] tells from files, and a file of [`dated`] transactions are imported in
-//! different ways.
+//! | Layer | Modules |
+//! |---|---|
+//! | Bytes | [`input`] reads them, [`location`] tells files from databases, and [`unpack`] converts gzip and Parquet, in [`parallel`] |
+//! | Records | Their [`effect`], their batches ([`plan`], [`schema_records`]), the [`stages`] for local names, and [`vectors`] |
+//! | The file | [`mod@file`] converts records to transaction data, on a separate thread ([`prepare`]); [`columns`] and [`describe`] show the mapping |
+//! | Checks | [`survey`] compares the records with the database, so that they neither refer to missing entities nor change those of another table ([`namespace`]) |
+//! | Earlier runs | One counts only as far as its entities are present ([`presence`], [`earlier`], [`loaded`]). [`runs`] repeats a file only without duplicates. After an [`undo`], ids need a [`revival`] |
+//! | Writing | [`send`] uses one transaction stream, and [`bulk`] loads a large import that only adds entities; [`path`] chooses. [`declarations`] and [`aliases`] come first. [`rejections`] go to a [`rejects_file`] |
+//! | Other sources | A [`sql`] database, and a file of [`dated`] transactions |
 
 pub mod aliases;
 #[cfg_attr(not(feature = "dev"), path = "import/without_bulk.rs")]
@@ -31,8 +26,11 @@ pub mod dated;
 pub mod declarations;
 pub mod describe;
 pub mod earlier;
+pub mod effect;
 pub mod file;
+pub mod input;
 pub mod leftovers;
+pub mod loaded;
 pub mod location;
 pub mod namespace;
 pub mod parallel;

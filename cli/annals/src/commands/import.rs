@@ -35,7 +35,6 @@ use crate::import::runs::Selection;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage, UNKNOWN_ID};
 use crate::import::survey::Survey;
-use crate::import::undo::UndoRanges;
 use crate::import::vectors::Vectors;
 use crate::import::{aliases, dated, location, namespace, revival, runs, sql};
 use crate::interrupt::on_interrupt;
@@ -142,7 +141,8 @@ async fn note_undo(
     }
     tally.transactions.sort_unstable();
     tally.transactions.dedup();
-    let ranges = UndoRanges::of(&Reader::latest(client, database), &tally.transactions).await?;
+    let ranges =
+        crate::import::presence::undo_ranges(&Reader::latest(client, database), &tally.transactions).await?;
     note(format_args!("to undo this import: {}", ranges.command(target, database)));
     Ok(())
 }

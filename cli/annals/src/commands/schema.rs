@@ -13,7 +13,7 @@ use crate::args::{SchemaArguments, SchemaCommand};
 use crate::commands::Outcome;
 use crate::commands::import::has_policy;
 use crate::failure::Failure;
-use crate::import::file::bytes_of;
+use crate::import::input::bytes_of;
 use crate::output::progress::Progress;
 use crate::output::{confirm, line, note, print};
 use crate::schema::changes::Wanted;

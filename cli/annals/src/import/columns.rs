@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use annals_edn::{Code, Error};
 
-use super::file::{ImportFile, bytes_of, is_stream};
+use super::file::ImportFile;
+use super::input::{bytes_of, is_stream};
 use crate::args::ImportArguments;
 
 /// The columns of flags that no file has had so far.

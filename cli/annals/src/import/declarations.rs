@@ -10,6 +10,7 @@ use super::file::ImportFile;
 use super::runs;
 use super::send::is_about_the_data;
 use super::stages::KeyMembers;
+use super::survey::has_values;
 use crate::export::constraints::{self, ALWAYS, CHECKED, CONSTRAINTS};
 use crate::export::idents::{Idents, Scope};
 use crate::export::reader::Reader;
@@ -188,18 +189,6 @@ impl<'a> Declarer<'a> {
             }
         }
         Ok(())
-    }
-}
-
-/// Whether any entity has `attribute`.
-///
-/// # Errors
-/// The query fails.
-pub async fn has_values(reader: &Reader<'_>, attribute: &Keyword) -> Result<bool, Error> {
-    match reader.rows(&format!("[:find ?e :where [?e {attribute}] :limit 1]"), &[]).await {
-        // A spec can name an attribute that does not exist.
-        Err(error) if error.kind() == Kind::Incorrect => Ok(false),
-        rows => Ok(!rows?.is_empty()),
     }
 }
 

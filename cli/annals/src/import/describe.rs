@@ -7,8 +7,9 @@ use annals_files::schema::Unique;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 
+use super::effect::Effect;
 use super::file::ImportFile;
-use super::survey::{Effect, Survey};
+use super::survey::Survey;
 
 /// The maximum number of other sheets that are listed.
 const SHEETS: usize = 5;

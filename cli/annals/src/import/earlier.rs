@@ -11,13 +11,13 @@ use annals_files::Unique;
 use annals_files::plan::ID;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
+use super::effect::{Effect, entries};
 use super::file::ImportFile;
-use super::path::Loaded;
+use super::loaded::Loaded;
 use super::plan::Line;
 use super::prepare::{Part, parse};
 use super::presence::{CONCURRENT_LOOKUPS, CommittedRange, Presence, is_marker, is_schema};
 use super::stages::{Names, Stage, name_of};
-use super::survey::{Effect, entries};
 use crate::export::schema;
 
 /// The search ends at a group of this many batches of which none is committed.

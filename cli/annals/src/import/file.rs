@@ -1,8 +1,6 @@
 //! A file to import: its records as transaction data, and the transaction ids derived from its digest.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::File;
-use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -10,23 +8,21 @@ use annals_client::{Edn, TxId};
 use annals_edn::{Code, Error, Keyword};
 use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::source::Records;
-use annals_files::{Content, Converter, Spool};
+use annals_files::{Content, Converter};
 use annals_files::{Plan, Quotes, Reading, Source};
 
+use super::effect::Effect;
+use super::input::bytes_of;
+use super::input::original;
 use super::parallel::in_order;
 use super::plan::{self, Line};
-use super::rejects_file::original;
 use super::schema_records::SchemaRecords;
 use super::stages::{KeyMembers, Stage, name_of};
-use super::survey::Effect;
 use super::unpack::unpack;
 use super::vectors::Vectors;
 use crate::args::ImportArguments;
 use crate::failure::prefixed;
 use crate::output::progress::Progress;
-
-/// The maximum file size, with which the number of a record fits into 32 bits.
-pub const MAX_FILE_BYTES: u64 = 4 << 30;
 
 /// The number of records that a thread parses at a time.
 const PART_RECORDS: usize = 1_000;
@@ -356,11 +352,6 @@ fn unmade(name: &str) -> Error {
         .hint("correct that record, then import both records")
 }
 
-/// True for standard input and pipes, which have no name of their own and can be read only once.
-pub fn is_stream(path: &Path) -> bool {
-    path == Path::new("-") || ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|start| path.starts_with(start))
-}
-
 /// A transaction id that is derived from `parts`.
 pub fn id_of_parts(parts: &[&[u8]]) -> TxId {
     let mut hasher = blake3::Hasher::new();
@@ -374,40 +365,6 @@ fn id_of(hasher: &blake3::Hasher) -> TxId {
     let mut id = [0; 16];
     id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
     TxId::of_digest(id)
-}
-
-/// The content of a file; `-` is standard input.
-pub fn bytes_of(path: &Path) -> Result<Content, Error> {
-    if path == Path::new("-") {
-        return read_rest(path, &[], std::io::stdin());
-    }
-    let file = File::open(path).map_err(|error| unreadable(path, &error))?;
-    let length = file.metadata().map_err(|error| unreadable(path, &error))?.len();
-    if length > MAX_FILE_BYTES {
-        return Err(too_large(path));
-    }
-    read_rest(path, &[], file)
-}
-
-/// The content of a file of which `head` has been read.
-pub fn read_rest(path: &Path, head: &[u8], rest: impl Read) -> Result<Content, Error> {
-    let (mut all, mut spool) = (head.chain(rest).take(MAX_FILE_BYTES + 1), Spool::default());
-    let length = std::io::copy(&mut all, &mut spool).map_err(|error| unreadable(path, &error))?;
-    if length > MAX_FILE_BYTES { Err(too_large(path)) } else { spool.finish() }
-}
-
-/// The error for a file that cannot be opened or read.
-pub fn unreadable(path: &Path, error: &std::io::Error) -> Error {
-    Error::new(Code::FileNotFound, format!("{} cannot be read: {error}", path.display()))
-}
-
-fn too_large(path: &Path) -> Error {
-    Error::new(
-        Code::MessageTooLarge,
-        format!("{} exceeds the maximum file size of {} GiB", path.display(), MAX_FILE_BYTES >> 30),
-    )
-    .hint("split it into several files and import them all")
-    .with("limit", MAX_FILE_BYTES)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use annals_edn::Error;
 use indicatif::ProgressBar;
 
 use super::file::ImportFile;
-use super::path::Loaded;
+use super::loaded::Loaded;
 use super::plan::Batch;
 use super::rejections::Rejections;
 use super::runs;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
 
-use super::file::is_stream;
+use super::input::is_stream;
 use crate::args::ImportArguments;
 
 const SQLITE_SIGNATURE: &[u8; 16] = b"SQLite format 3\0";

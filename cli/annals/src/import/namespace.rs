@@ -12,8 +12,10 @@ use annals_edn::{Code, Error, Keyword, is_name};
 use annals_files::plan::{Described, default_namespace};
 use annals_files::{Plan, Schema};
 
-use super::file::{ImportFile, id_of_parts, is_stream};
-use super::survey::{Effect, Survey};
+use super::effect::Effect;
+use super::file::{ImportFile, id_of_parts};
+use super::input::is_stream;
+use super::survey::Survey;
 use crate::args::ImportArguments;
 use crate::export::reader::Reader;
 use crate::output::shell::word;

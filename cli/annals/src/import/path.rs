@@ -1,33 +1,21 @@
 //! Chooses between a [bulk load](super::bulk) and transactions, and says why.
 
-use std::ops::Range;
-
 use annals_client::Client;
 use annals_edn::Error;
 
 use super::bulk::Target;
+use super::effect::Effect;
 use super::file::ImportFile;
 use super::runs::{self, Selection};
-use super::survey::{Effect, Survey};
+use super::survey::Survey;
 use crate::args::ImportArguments;
 
 /// Below this many records, transactions take less time than a load needs to start.
 const MIN_RECORDS: u64 = 5_000;
 /// The same for attributes that have values. Their database is probably in use, and any write would waste the load.
 const MIN_APPENDED_RECORDS: u64 = 100_000;
-/// The size of the text from which a transaction of a load takes no further record.
-const BATCH_BYTES: usize = 1 << 20;
-
 /// The target of a bulk load, or the reason why an import uses transactions.
 pub type Path<'a> = Result<Target<'a>, String>;
-
-/// What a bulk load of a file has done.
-pub struct Loaded {
-    /// The records that it has left for transactions, in order.
-    pub left: Vec<usize>,
-    /// The number of its datoms; `None` if an earlier run has loaded them.
-    pub datoms: Option<u64>,
-}
 
 /// The path for `file`. `options` select the cluster or the store.
 ///
@@ -70,17 +58,4 @@ pub fn describe(path: &Path<'_>) -> String {
         Ok(_) => "path: bulk load, because the records only add entities".to_owned(),
         Err(reason) => format!("path: transactions, because {reason}"),
     }
-}
-
-/// The records of each transaction of a bulk load.
-pub fn batches_of_load(file: &ImportFile, batch: usize) -> Vec<Range<usize>> {
-    let (mut ranges, mut start, mut bytes) = (Vec::new(), 0, 0);
-    for end in 1..=file.len() {
-        bytes += file.source.piece(end - 1).len();
-        if end - start == batch || bytes >= BATCH_BYTES || end == file.len() {
-            ranges.push(start..end);
-            (start, bytes) = (end, 0);
-        }
-    }
-    ranges
 }

@@ -8,7 +8,7 @@
 //! The server selects the transactions that have changed, so only those are read.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn, TxId};
 use annals_edn::counted;
@@ -123,7 +123,7 @@ impl Presence {
             last_present: present.last().copied(),
             last_reverted: reverted.last().copied(),
             transactions: all.iter().copied().filter(|t| counts.contains_key(t)).collect(),
-            ranges: UndoRanges::of(&reader, &all).await?,
+            ranges: undo_ranges(&reader, &all).await?,
         })
     }
 
@@ -315,4 +315,29 @@ fn t_in(transaction: &Edn) -> Option<u64> {
 
 fn vector(numbers: impl Iterator<Item = i64>) -> String {
     Edn::vector(numbers.map(Edn::long).collect()).to_string()
+}
+
+/// The ranges that undo the sorted transactions `own`.
+///
+/// # Errors
+/// A read fails.
+pub async fn undo_ranges(reader: &Reader<'_>, own: &[u64]) -> Result<UndoRanges, Error> {
+    let mut ranges: Vec<Range<u64>> = Vec::new();
+    // Under a policy, the transaction of another writer may look empty.
+    let sees_all = !has_policy(reader.client, reader.database).await;
+    for &t in own {
+        match ranges.last_mut() {
+            Some(last) if last.end == t || (sees_all && is_empty(reader, last.end..t).await?) => {
+                last.end = t + 1
+            }
+            _ => ranges.push(t..t + 1),
+        }
+    }
+    Ok(UndoRanges(ranges))
+}
+
+/// Whether these transactions have changed no entity but themselves. A long gap is not examined.
+async fn is_empty(reader: &Reader<'_>, gap: Range<u64>) -> Result<bool, Error> {
+    const MAX_EXAMINED: u64 = 8;
+    Ok(gap.end - gap.start <= MAX_EXAMINED && entity_counts(reader, &Vec::from_iter(gap)).await?.is_empty())
 }

@@ -12,24 +12,13 @@ use annals_files::spelling::{DayOrder, Decimal};
 use clap::ValueEnum;
 
 use super::file::ImportFile;
+use super::input::MARK;
 use super::stages::Names;
 use crate::args::ImportArguments;
 use crate::output::shell::{program, word};
 
-/// The suffix that is added to the original file name: `items.rejected.csv`, `items.rejected-2.csv`.
-const MARK: &str = ".rejected";
-
 /// Rejected records by index. The value is true if only the record's references were rejected.
 pub type RejectedRecords = BTreeMap<usize, bool>;
-
-/// Strips the suffix of a rejects file from a file stem, if it has one.
-pub fn original(name: &str) -> &str {
-    let is_number = |rest: &str| rest.strip_prefix('-').is_some_and(|number| number.parse::<u32>().is_ok());
-    match name.rsplit_once(MARK) {
-        Some((original, rest)) if rest.is_empty() || is_number(rest) => original,
-        _ => name,
-    }
-}
 
 /// Writes the rejected records next to their file, replacing the local names in `names` with entity ids. An existing
 /// file is never overwritten, because the user may be editing it; an identical one is reused.
@@ -182,6 +171,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::import::input::original;
     use crate::args::{Arguments, Command};
 
     /// An import of `text` as the command line says, and the directory of its file.

@@ -17,7 +17,7 @@ use annals_files::{Choices, Unique};
 
 use super::earlier::{self, Written};
 use super::file::ImportFile;
-use super::path::{Loaded, batches_of_load};
+use super::loaded::{Loaded, batches_of_load};
 use super::presence::{self, Presence};
 use crate::args::ImportArguments;
 use crate::export::reader::Reader;

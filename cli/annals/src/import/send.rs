@@ -18,12 +18,12 @@ use annals_files::plan::LINK_HINT;
 use indicatif::ProgressBar;
 
 use super::earlier::line_attempt_id;
+use super::effect::Effect;
 use super::file::ImportFile;
 use super::plan::{Batch, Line};
 use super::presence::is_marker;
 use super::rejections::Rejections;
 use super::stages::{Stage, UNKNOWN_ID, name_of};
-use super::survey::Effect;
 
 /// How long to wait for the next outcome, retries included.
 const TIMEOUT: Duration = Duration::from_secs(120);

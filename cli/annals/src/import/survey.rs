@@ -15,8 +15,9 @@ use annals_files::schema::Spelling;
 use annals_files::{Attribute, Format, Reading, Schema, Type, Unique};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use super::declarations::has_values;
-use super::file::{Entities, ImportFile, is_stream};
+use super::effect::{Effect, entries};
+use super::file::{Entities, ImportFile};
+use super::input::is_stream;
 use super::schema_records::{SchemaRecords, is_constraint};
 use super::stages::has_name;
 use crate::export::reader::Reader;
@@ -25,19 +26,6 @@ use crate::output::shell::word;
 
 /// The number of values that one query looks up.
 const CHUNK: usize = 2000;
-
-/// What a record does to the database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// It describes a new entity.
-    Creates,
-    /// Its key identifies an existing entity.
-    Updates,
-    /// An earlier record has its key.
-    Merges,
-    /// It declares an attribute or a constraint.
-    Declares,
-}
 
 /// What an import of a file would do.
 #[derive(Default)]
@@ -317,11 +305,6 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// The attributes of an entity map, with their values.
-pub fn entries(form: &Edn) -> impl Iterator<Item = (&Keyword, &Edn)> {
-    form.as_map().unwrap_or_default().iter().filter_map(|(key, value)| Some((key.as_keyword()?, value)))
-}
-
 fn lookup_ref(form: &Edn) -> Option<(&Keyword, &Edn)> {
     let [attribute, value] = form.as_seq()? else { return None };
     Some((attribute.as_keyword()?, value))
@@ -425,4 +408,16 @@ async fn look_up(
         }
     }
     Ok(found)
+}
+
+/// Whether any entity has `attribute`.
+///
+/// # Errors
+/// The query fails.
+pub async fn has_values(reader: &Reader<'_>, attribute: &Keyword) -> Result<bool, Error> {
+    match reader.rows(&format!("[:find ?e :where [?e {attribute}] :limit 1]"), &[]).await {
+        // A spec can name an attribute that does not exist.
+        Err(error) if error.kind() == Kind::Incorrect => Ok(false),
+        rows => Ok(!rows?.is_empty()),
+    }
 }

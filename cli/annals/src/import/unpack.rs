@@ -11,7 +11,7 @@ use annals_edn::{Code, Error};
 use annals_files::{Content, Spool};
 use flate2::read::MultiGzDecoder;
 
-use super::file::MAX_FILE_BYTES;
+use super::input::MAX_FILE_BYTES;
 
 pub const GZIP_SIGNATURE: &[u8] = b"\x1f\x8b";
 const PARQUET_SIGNATURE: &[u8] = b"PAR1";

@@ -4,7 +4,7 @@ use annals_client::Client;
 use annals_edn::Error;
 
 use super::file::ImportFile;
-use super::path::Loaded;
+use super::loaded::Loaded;
 
 pub struct Target<'a>(std::marker::PhantomData<&'a ()>);
 

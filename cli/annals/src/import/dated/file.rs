@@ -16,7 +16,8 @@ use crate::export::history::{END, FLEXIBILITY, HEADER, VERSION};
 use crate::export::references::is_transaction;
 use crate::failure::{Failure, prefixed};
 use crate::history::log::TX_INSTANT;
-use crate::import::file::{bytes_of, id_of_parts, is_stream, read_rest, unreadable};
+use crate::import::file::id_of_parts;
+use crate::import::input::{bytes_of, is_stream, read_rest, unreadable};
 use crate::import::unpack::{GZIP_SIGNATURE, unpack};
 
 /// The content of a file.

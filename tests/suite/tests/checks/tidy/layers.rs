@@ -6,7 +6,8 @@ use std::path::Path;
 
 use super::{is_test, root, sources};
 
-/// The layers of each crate, from lowest to highest. A layer is a file in `src` and the directory of the same name.
+/// The layers of each crate, from lowest to highest. A layer is a file in `src` and the directory of the same name. A
+/// large module has layers of its own.
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
@@ -33,6 +34,12 @@ const LAYERS: &[(&str, &str)] = &[
         "cli/files",
         "spool < messages < record < spelling < reading < text < json < cell < schema < names < sheet < workbook < source < \
          evidence < plan < precision",
+    ),
+    (
+        "cli/annals/src/import",
+        "input < location < parallel < unpack < effect < plan < schema_records < stages < vectors < file < prepare < \
+         columns < survey < describe < namespace < undo < presence < loaded < earlier < runs < revival < rejects_file < \
+         rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < without_sql < sql < dated",
     ),
 ];
 
@@ -73,14 +80,16 @@ fn imports_are_found_in_every_form() {
 fn violations(package: &str, order: &str) -> Vec<String> {
     let layers: Vec<&str> = order.split(" < ").collect();
     let height = |layer: &str| layers.iter().position(|known| *known == layer);
-    let src = root().join(package).join("src");
-    let lib = fs::read_to_string(src.join("lib.rs")).expect("a crate has a root");
+    let module = package.split_once("/src/").map(|(_, module)| module);
+    let src = root().join(package).join(if module.is_some() { "" } else { "src" });
+    let lib = if module.is_some() { src.with_extension("rs") } else { src.join("lib.rs") };
+    let lib = fs::read_to_string(lib).expect("a crate or a module has a root");
     let exports = exports(&lib);
     let mut found = Vec::new();
     for file in sources().into_iter().filter(|file| !is_test(file)) {
         let Ok(path) = file.strip_prefix(&src) else { continue };
         let own = path.iter().next().and_then(|first| Path::new(first).file_stem()).expect("a name");
-        let (own, shown) = (own.to_string_lossy(), format!("{package}/src/{}", path.display()));
+        let (own, shown) = (own.to_string_lossy(), file.display());
         if own == "lib" || own == "main" {
             continue;
         }
@@ -88,7 +97,10 @@ fn violations(package: &str, order: &str) -> Vec<String> {
             found.push(format!("{shown} is in no layer: add `{own}` to LAYERS, or move the file"));
             continue;
         };
-        let source = fs::read_to_string(&file).expect("a source file is readable");
+        let mut source = fs::read_to_string(&file).expect("a source file is readable");
+        if let Some(module) = module {
+            source = source.replace("crate::", "outer::").replace(&format!("outer::{module}::"), "crate::");
+        }
         for name in names_from_root(&source, path.iter().count()) {
             let exported = exports.get(&*name).filter(|_| height(&name).is_none());
             let layer = exported.copied().unwrap_or(&name);
