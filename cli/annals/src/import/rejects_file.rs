@@ -171,8 +171,8 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::import::input::original;
     use crate::args::{Arguments, Command};
+    use crate::import::input::original;
 
     /// An import of `text` as the command line says, and the directory of its file.
     fn imported(text: &str, options: &[&str]) -> (ImportArguments, ImportFile, tempfile::TempDir) {

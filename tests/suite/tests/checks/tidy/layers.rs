@@ -11,7 +11,7 @@ use super::{is_test, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
-        "thread_safe < datoms < text < reads < transaction < schema < excision < attribute_columns < novelty < segment < \
+        "thread_safe < varint < datoms < text < reads < transaction < schema < excision < attribute_columns < novelty < segment < \
          sources < scan < database < layout < identify < notation < build < tx < components",
     ),
     (
