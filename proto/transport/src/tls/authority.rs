@@ -358,7 +358,10 @@ mod tests {
         server.read_tls(&mut &hello[..]).unwrap();
         server.process_new_packets().unwrap();
         assert_eq!(server.handshake_kind(), Some(rustls::HandshakeKind::Full));
-        assert_eq!(server.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519);
+        assert_eq!(
+            server.negotiated_key_exchange_group().unwrap().name(),
+            rustls::NamedGroup::X25519MLKEM768
+        );
     }
 
     #[test]

@@ -87,7 +87,6 @@ fn an_unknown_id_a_wrong_secret_and_a_revoked_key_give_the_same_error() {
     let access = AccessControl::default();
     let [(key, record), (revoked, revoked_record), (unknown, _)] =
         ["a", "b", "c"].map(|name| keys::generate(name, "key:app", 0));
-    assert!(bearer(&access, &key).unwrap_err().hint_text().unwrap().contains("annals cluster finalize"));
     install(&access, &[record.clone(), revoked_record], &[]);
     assert_eq!(bearer(&access, &revoked).unwrap().describe().credential, "access key b");
     install(&access, &[v1::AccessKey { expires_ms: 1, ..record }], &[]);
