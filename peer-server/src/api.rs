@@ -1,6 +1,6 @@
 //! The operations of a peer server, independent of any protocol.
 //!
-//! Each operation is one method of [`Api`]. It takes the [`Caller`](annals_transport::Caller) and a `v1` request, and
+//! Each operation is one method of [`Api`]. It takes the [`Caller`](annals_server::Caller) and a `v1` request, and
 //! returns a `v1` response, a plain stream or an [`Error`]. A front end such as [`crate::grpc`] only
 //! converts; nothing here depends on tonic. The route table has already checked the caller's role, and each operation
 //! checks the databases that the request names against the caller's scope.

@@ -13,9 +13,10 @@ use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources, SpillSpace};
 use annals_peer::spill::SpillFolder;
 use annals_peer::store::{CacheConfig, Caches, MemoryConfig};
+use annals_server::{AuditConfig, JwtConfig, TracingConfig};
 use annals_transactions::catalog::check_name;
-use annals_transport::telemetry::secrets::shown;
-use annals_transport::{AuditConfig, JwtConfig, Settings, TlsFiles, TracingConfig};
+use annals_transport::secrets::shown;
+use annals_transport::{Settings, TlsFiles};
 use serde::Deserialize;
 
 pub(crate) use self::auth::parse_pair_at;

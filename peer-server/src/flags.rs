@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use annals_edn::{Code, Error};
 use annals_transactions::catalog::check_name;
 use annals_transport::Settings;
-use annals_transport::process::settings::Kind;
+use annals_transport::settings::Kind;
 use clap::{ArgAction, Args};
 
 use crate::Result;

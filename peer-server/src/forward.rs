@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
-use annals_transport::server::LocalTransactions;
+use annals_server::server::LocalTransactions;
 use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
 use annals_wire::{MaybeApplied, from_status, is_broken, may_have_acted, to_status, v1};
 use annals_wire::{in_doubt, is_final, is_undecided, unless_final};

@@ -13,9 +13,9 @@ pub(crate) mod transact;
 
 use std::sync::Arc;
 
-use annals_transport::process::memory::{limit, reserving};
-use annals_transport::server::with_multiplexing;
-use annals_transport::{Backlog, Caller, Routes};
+use annals_server::process::memory::{limit, reserving};
+use annals_server::server::with_multiplexing;
+use annals_server::{Backlog, Caller, Routes};
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;

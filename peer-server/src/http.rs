@@ -18,7 +18,7 @@ mod swagger_ui;
 
 use std::sync::Arc;
 
-use annals_transport::front_end::FrontEnd;
+use annals_server::front_end::FrontEnd;
 
 pub(crate) use self::console::Console;
 use crate::api::Api;

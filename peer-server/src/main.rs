@@ -6,13 +6,14 @@ use std::process::ExitCode;
 use annals_edn::{Code, Error};
 use annals_peer_server::Config;
 use annals_peer_server::flags::Flags;
-use annals_transport::process::settings::Kind;
-use annals_transport::telemetry::{LogFormat, traces};
-use annals_transport::{Settings, process};
+use annals_server::process;
+use annals_server::telemetry::{LogFormat, traces};
+use annals_transport::Settings;
+use annals_transport::settings::Kind;
 use clap::Parser;
 
 #[global_allocator]
-static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
+static ALLOCATOR: annals_server::Allocator = annals_server::Allocator;
 
 /// Run a peer server, which executes queries for clients and forwards their writes
 #[derive(Parser)]

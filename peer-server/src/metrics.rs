@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use annals_peer::store::{cache, traffic};
-use annals_transport::Metrics;
-use annals_transport::telemetry::metrics::definitions as metric;
-use annals_transport::telemetry::metrics::{DATABASES, Report, record_caches, record_storage};
+use annals_server::Metrics;
+use annals_server::telemetry::metrics::definitions as metric;
+use annals_server::telemetry::metrics::{DATABASES, Report, record_caches, record_storage};
 
 use crate::api::Api;
 use crate::scheduler::Rejection;

@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::query::{Governor, QueryLimits};
-use annals_transport::Caller;
-use annals_transport::process::memory::{RequestMemory, RunningRead, set_limit};
-use annals_transport::telemetry::metrics::Counter;
+use annals_server::Caller;
+use annals_server::process::memory::{RequestMemory, RunningRead, set_limit};
+use annals_server::telemetry::metrics::Counter;
 use annals_wire::error::RETRY_AFTER_MS;
 
 use self::admission::Admission;

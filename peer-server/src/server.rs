@@ -17,13 +17,12 @@ use annals_peer::store::is_outage;
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Roots, Selection};
 use annals_peer::{keep_warm, report_data_loss};
-use annals_transport::auth::routes::Route;
-use annals_transport::process::memory::choose_page_size;
-use annals_transport::server::LocalTransactions;
-use annals_transport::{
-    Audit, CancellationToken, Handle, Limits, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
-};
-use annals_transport::{ProgressWatch, Startup};
+use annals_server::auth::routes::Route;
+use annals_server::process::memory::choose_page_size;
+use annals_server::server::LocalTransactions;
+use annals_server::{Audit, Handle, Limits, Server, State, Tasks};
+use annals_server::{ProgressWatch, Startup};
+use annals_transport::{CancellationToken, TlsFiles, TlsIdentity, machine_name};
 use annals_wire::v1;
 use tokio::sync::watch;
 
@@ -252,7 +251,7 @@ impl PeerServer {
     /// Sends single transactions to a transactor in this process, and follows its feed, by calling it. It must be the
     /// only one that this server is configured with.
     pub fn commit_through(&self, transactor: LocalTransactions) {
-        if let Some(feed) = annals_transport::local_feed_of(&transactor) {
+        if let Some(feed) = annals_server::local_feed_of(&transactor) {
             annals_peer::follow_locally(&self.api.peer, feed);
         }
         self.api.forward.local.get_or_init(|| transactor);

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::Limits;
 use annals_edn::{Code, Error};
-use annals_transport::auth::AccessControl;
+use annals_server::auth::AccessControl;
 use annals_transport::{Backoff, ConnectOptions, TlsIdentity};
 use annals_transport::{LocalFeed, OnWake};
 use annals_wire::db::limits_from_wire;

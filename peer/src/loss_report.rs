@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use annals_server::Readiness;
 use annals_store::data_loss_note;
-use annals_transport::Readiness;
 
 use crate::Peer;
 

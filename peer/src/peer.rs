@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use annals_db::{Db, Limits};
 use annals_edn::{Code, Error, Kind};
-use annals_transport::auth::AccessControl;
-use annals_transport::{Backoff, ConnectOptions, Connections, Tasks, TlsIdentity};
+use annals_server::Tasks;
+use annals_server::auth::AccessControl;
+use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::{from_status, is_broken, v1};
 use tokio::sync::watch;

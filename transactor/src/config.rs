@@ -52,10 +52,11 @@ use std::path::{Path, PathBuf};
 
 use annals_db::Limits;
 use annals_edn::{Code, Error};
+use annals_server::{AuditConfig, JwtConfig, TracingConfig};
 use annals_store::config::bytes;
 use annals_store::{CacheConfig, Caches, MemoryConfig};
-use annals_transport::telemetry::secrets::shown;
-use annals_transport::{AuditConfig, JwtConfig, Settings, TlsFiles, TracingConfig};
+use annals_transport::secrets::shown;
+use annals_transport::{Settings, TlsFiles};
 use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};

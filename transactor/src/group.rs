@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_server::Conditions;
 use annals_transactions::errors::exists;
-use annals_transport::Conditions;
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 

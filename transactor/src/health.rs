@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::{CERTIFICATE, Condition, Conditions, ProgressWatch};
+use annals_server::{CERTIFICATE, Condition, Conditions, ProgressWatch};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 

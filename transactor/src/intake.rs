@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::Tasks;
+use annals_server::Tasks;
 use annals_wire::error::RETRY_AFTER_MS;
 use tokio::sync::{mpsc, oneshot};
 

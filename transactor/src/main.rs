@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use annals_edn::Error;
+use annals_server::process;
+use annals_server::telemetry::{LogFormat, traces};
 use annals_transactor::config::Config;
-use annals_transport::process::settings::Kind;
-use annals_transport::telemetry::{LogFormat, traces};
-use annals_transport::{Settings, process};
+use annals_transport::Settings;
+use annals_transport::settings::Kind;
 use clap::Parser;
 
 #[global_allocator]
-static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
+static ALLOCATOR: annals_server::Allocator = annals_server::Allocator;
 
 /// Run a transactor: a member of the Raft group that commits transactions
 #[derive(Parser)]

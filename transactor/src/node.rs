@@ -15,13 +15,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_server::server::LocalTransactions;
+use annals_server::{Audit, Handle, JwtVerifiers, Limits, Readiness, Server, Tasks};
+use annals_server::{Conditions, Startup};
 use annals_store::Probe;
-use annals_transport::server::LocalTransactions;
-use annals_transport::{
-    Audit, ConnectOptions, Handle, JwtVerifiers, Limits, Readiness, SegmentSource, Server, Tasks,
-    TlsIdentity, connect,
-};
-use annals_transport::{Conditions, Startup};
+use annals_transport::{ConnectOptions, SegmentSource, TlsIdentity, connect};
 use tokio::sync::watch;
 
 use crate::config::Config;

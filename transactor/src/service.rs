@@ -16,12 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Error;
+use annals_server::process::memory::{RequestMemory, reserving};
+use annals_server::server::LocalTransactions;
+use annals_server::with_local_feed;
+use annals_server::{Caller, Handle, Routes};
 use annals_transactions::catalog::incarnation_of;
+use annals_transport::LocalFeed;
+use annals_transport::TlsIdentity;
 use annals_transport::auth::CLUSTER_VERSION;
-use annals_transport::process::memory::{RequestMemory, reserving};
-use annals_transport::server::LocalTransactions;
-use annals_transport::{Caller, Handle, Routes, TlsIdentity};
-use annals_transport::{LocalFeed, with_local_feed};
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;

@@ -53,9 +53,9 @@ use std::time::Duration;
 
 use annals_client::{Client, Profile, Read, With};
 use annals_edn::{Code, Error, Kind};
-use annals_transport::process::ended;
-use annals_transport::process::runtime::need_threads;
-use annals_transport::telemetry::writer::LastLines;
+use annals_server::process::ended;
+use annals_server::telemetry::writer::LastLines;
+use annals_transport::runtime::need_threads;
 use annals_wire::v1;
 use tokio::runtime::Builder;
 
@@ -84,8 +84,7 @@ pub fn run(arguments: Arguments) -> Outcome {
     if serves {
         need_threads()?;
     }
-    let runtime =
-        annals_transport::process::runtime::start(&mut Builder::new_multi_thread()).map_err(internal)?;
+    let runtime = annals_transport::runtime::start(&mut Builder::new_multi_thread()).map_err(internal)?;
     let may_index = writes_to_store(&arguments);
     let outcome = runtime.block_on(dispatch(arguments));
     // Other commands do not wait for blocking tasks, such as an abandoned index job of a server.
@@ -226,10 +225,10 @@ fn start_logging(arguments: &Arguments, serves: bool) -> Result<(), Failure> {
     };
     let level = arguments.log_level.as_deref().unwrap_or(&default);
     let format = match arguments.log_format {
-        LogFormat::Text => annals_transport::telemetry::LogFormat::Text,
-        LogFormat::Json => annals_transport::telemetry::LogFormat::Json,
+        LogFormat::Text => annals_server::telemetry::LogFormat::Text,
+        LogFormat::Json => annals_server::telemetry::LogFormat::Json,
     };
-    Ok(annals_transport::telemetry::init(format, level)?)
+    Ok(annals_server::telemetry::init(format, level)?)
 }
 
 /// Returns the response of the transactors. If none responds, warns and returns that of the peer servers.

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use annals_edn::render::{Origin, render_within};
 use annals_edn::{Code, Error};
-use annals_transport::telemetry::secrets;
+use annals_transport::secrets;
 
 use crate::output::layout::stderr_width;
 use crate::output::note;

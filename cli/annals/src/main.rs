@@ -17,7 +17,7 @@ mod schema;
 
 use std::process::ExitCode;
 
-use annals_transport::telemetry::secrets::may_have_key;
+use annals_transport::secrets::may_have_key;
 use clap::Parser;
 use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
 
@@ -25,7 +25,7 @@ use args::Arguments;
 
 #[cfg(not(feature = "system-allocator"))]
 #[global_allocator]
-static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
+static ALLOCATOR: annals_server::Allocator = annals_server::Allocator;
 
 fn main() -> ExitCode {
     let arguments = parse_arguments();

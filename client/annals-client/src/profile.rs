@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
 use annals_transport::client::Bearer;
-use annals_transport::process::settings::{ACCESS_KEY_VARIABLE, Kind, Origin, environment};
-use annals_transport::telemetry::secrets::{is_pem_text, shown};
+use annals_transport::secrets::{is_pem_text, shown};
+use annals_transport::settings::{ACCESS_KEY_VARIABLE, Kind, Origin, environment};
 use annals_transport::{Settings, TlsFiles, TlsIdentity};
 use serde::{Deserialize, Serialize};
 

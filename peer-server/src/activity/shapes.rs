@@ -147,7 +147,7 @@ impl Shape {
 mod tests {
     use std::time::Instant;
 
-    use annals_transport::{Caller, Scope};
+    use annals_server::{Caller, Scope};
 
     use super::*;
     use crate::scheduler::Work;

@@ -4,9 +4,9 @@ mod check;
 
 use std::time::{Duration, Instant};
 
-use annals_transport::Caller;
-use annals_transport::audit::{note_changes, note_effects};
-use annals_transport::auth::AccessControl;
+use annals_server::Caller;
+use annals_server::audit::{note_changes, note_effects};
+use annals_server::auth::AccessControl;
 use annals_wire::v1;
 
 use super::{Api, timeout_or};

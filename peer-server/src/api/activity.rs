@@ -8,10 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_server::Caller;
+use annals_server::server::log_level;
 use annals_transport::client::ServerCall;
 use annals_transport::context::{note_database, note_query};
-use annals_transport::server::log_level;
-use annals_transport::{Caller, RequestId, Role};
+use annals_transport::{RequestId, Role};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use futures_util::future::join_all;

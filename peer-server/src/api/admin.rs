@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_peer::Observations;
-use annals_transport::Caller;
+use annals_server::Caller;
+use annals_server::hide_conditions;
 use annals_transport::auth::CLUSTER_VERSION;
-use annals_transport::hide_conditions;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use annals_peer::Database;
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_peer::db::T;
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::error::retry_delay;
 use annals_wire::error_location::FIELD;
 use annals_wire::v1::read_level::Level;

@@ -26,9 +26,9 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use annals_edn::{Code, Error};
-use annals_transport::Caller;
+use annals_server::Caller;
+use annals_server::telemetry::metrics::{Counter, Durations};
 use annals_transport::context::RequestContext;
-use annals_transport::telemetry::metrics::{Counter, Durations};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error::RECONNECT;
 use annals_wire::v1;

@@ -30,7 +30,7 @@ use annals_peer::db::components::NamedIndex;
 use annals_peer::db::{Db, T};
 use annals_peer::query::policy::FeedReader;
 pub use annals_results::QUERY_BYTES;
-use annals_transport::Caller;
+use annals_server::Caller;
 pub use annals_wire::v1::read_chunk_request::Request as AnyRead;
 use annals_wire::{Message, v1};
 use futures_util::StreamExt;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Db, T};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_transport::context::note_t;
 use annals_wire::db::datoms_of;
 use annals_wire::v1;

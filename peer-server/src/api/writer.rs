@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use annals_peer::Stores;
-use annals_transport::{Caller, CancellationToken, child_span};
+use annals_server::Caller;
+use annals_transport::{CancellationToken, child_span};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use futures_util::{Stream, StreamExt};

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use annals_edn::{Code, Error};
+use annals_server::front_end::{FrontEnds, HttpOptions};
 use annals_transport::Settings;
-use annals_transport::front_end::{FrontEnds, HttpOptions};
-use annals_transport::telemetry::secrets::shown;
+use annals_transport::secrets::shown;
 use annals_transport::tls::WebTls;
 use serde::Deserialize;
 

@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 
 use annals_edn::{Code, Error};
 use annals_peer::store::config::bytes;
-use annals_transport::auth::any_subject;
+use annals_server::auth::any_subject;
 use serde::{Deserialize, Deserializer};
 
 use crate::Result;

@@ -3,7 +3,7 @@
 use std::cmp::max_by_key;
 
 use annals_edn::{Code, Error};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::lag::knowledge;
 use annals_wire::v1;
 use futures_util::StreamExt;

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_server::Caller;
+use annals_transport::Channel;
 use annals_transport::client::{ServerCall, is_same_server};
-use annals_transport::{Caller, Channel};
 use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};

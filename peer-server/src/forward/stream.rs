@@ -10,7 +10,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::{Caller, CancellationToken, Channel};
+use annals_server::Caller;
+use annals_transport::{CancellationToken, Channel};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, to_status, v1};

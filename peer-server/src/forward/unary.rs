@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use annals_edn::Code;
-use annals_transport::{Backoff, Caller};
+use annals_server::Caller;
+use annals_transport::Backoff;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;

@@ -1,6 +1,6 @@
 //! `annals.v1.AccessService`.
 
-use annals_transport::timed;
+use annals_server::timed;
 use annals_wire::v1;
 use annals_wire::v1::access_service_server::AccessService;
 use tonic::{Request, Response};

@@ -1,8 +1,8 @@
 //! `annals.v1.AdminService`. A peer server implements only `Status`, `LogLevel` and `FinalizeUpgrade`, and
 //! for standalone stores `Checkpoint` and `CollectGarbage`.
 
+use annals_server::timed;
 use annals_transport::client::ServerCall;
-use annals_transport::timed;
 use annals_wire::v1::admin_service_server::AdminService;
 use annals_wire::{to_status, v1};
 use tonic::{Request, Status};

@@ -1,6 +1,6 @@
 //! `annals.v1.DatabaseService`.
 
-use annals_transport::timed;
+use annals_server::timed;
 use annals_wire::v1;
 use annals_wire::v1::database_service_server::DatabaseService;
 use tonic::Request;

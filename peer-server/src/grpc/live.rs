@@ -1,8 +1,8 @@
 //! `annals.v1.LiveService`.
 
-use annals_transport::BufferedRequests;
-use annals_transport::audit::LiveAudit;
-use annals_transport::server::unreadable_request;
+use annals_server::BufferedRequests;
+use annals_server::audit::LiveAudit;
+use annals_server::server::unreadable_request;
 use annals_wire::v1;
 use annals_wire::v1::live_service_server::LiveService;
 use futures_util::stream::BoxStream;

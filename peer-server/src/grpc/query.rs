@@ -1,7 +1,7 @@
 //! `annals.v1.QueryService`.
 
 use annals_edn::{Code, Error};
-use annals_transport::timed;
+use annals_server::timed;
 use annals_wire::v1::query_service_server::QueryService;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use annals_server::server::{Outcomes, outcomes};
+use annals_server::telemetry::traces::ForwardedStream;
+use annals_server::timed;
 use annals_transactions::stream::split_first;
-use annals_transport::server::{Outcomes, outcomes};
-use annals_transport::telemetry::traces::ForwardedStream;
-use annals_transport::timed;
 use annals_wire::v1;
 use annals_wire::v1::transact_service_server::TransactService;
 use futures_util::{StreamExt, TryStreamExt};

@@ -3,9 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use annals_edn::{Code, Error};
+use annals_server::front_end::Exchange;
+use annals_server::process::memory::Held;
 use annals_transport::context::RequestContext;
-use annals_transport::front_end::Exchange;
-use annals_transport::process::memory::Held;
 use annals_wire::footprint::Footprint;
 use bytes::Bytes;
 use tokio::sync::Semaphore;

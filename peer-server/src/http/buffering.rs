@@ -1,7 +1,7 @@
 //! Builds responses: whole ones, and streamed ones whose beginning is held back so that most errors get their status.
 
 use annals_edn::Error;
-use annals_transport::front_end::{Response, streamed};
+use annals_server::front_end::{Response, streamed};
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};

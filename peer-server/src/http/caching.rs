@@ -7,8 +7,8 @@
 //! Some CDNs ignore `Vary`, so a server clears `http.cache_public` at startup unless
 //! `http.cache_key_has_authorization` is set.
 
-use annals_transport::Caller;
-use annals_transport::front_end::{Exchange, Head, Response};
+use annals_server::Caller;
+use annals_server::front_end::{Exchange, Head, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};

@@ -7,8 +7,8 @@ use std::io::Write;
 use std::sync::{Arc, OnceLock};
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
-use annals_transport::front_end::{
+use annals_server::auth::routes::{Access, Lifetime, Route, ScopeRule};
+use annals_server::front_end::{
     Exchange, FrontEnd, Head, Listener, Response, method_not_allowed, with_status,
 };
 use bytes::Bytes;

@@ -30,8 +30,8 @@ use std::sync::Arc;
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error};
-use annals_transport::auth::routes::Route;
-use annals_transport::front_end::{
+use annals_server::auth::routes::Route;
+use annals_server::front_end::{
     Credential, Exchange, FrontEnd, Head, Listener, Response, method_not_allowed, with_status,
 };
 use futures_util::future::BoxFuture;

@@ -25,9 +25,9 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Dialect, Edn, Error};
 use annals_formats::transit::{self, Encoding};
-use annals_transport::Caller;
-use annals_transport::auth::routes::Route;
-use annals_transport::front_end::{Credential, Exchange, FrontEnd, Head, Response, with_status};
+use annals_server::Caller;
+use annals_server::auth::routes::Route;
+use annals_server::front_end::{Credential, Exchange, FrontEnd, Head, Response, with_status};
 use annals_wire::rows::Cell;
 use annals_wire::{Message, v1};
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use annals_edn::{Code, Error};
-use annals_transport::front_end::{Head, with_status};
+use annals_server::front_end::{Head, with_status};
 use http::StatusCode;
 use http::header::{ACCEPT, CONTENT_TYPE};
 

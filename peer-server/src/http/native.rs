@@ -22,8 +22,8 @@ mod transactions;
 use std::sync::Arc;
 
 use annals_edn::Error;
-use annals_transport::auth::routes::Route;
-use annals_transport::front_end::{Credential, Exchange, FrontEnd, Head, Response};
+use annals_server::auth::routes::Route;
+use annals_server::front_end::{Credential, Exchange, FrontEnd, Head, Response};
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, StatusCode};

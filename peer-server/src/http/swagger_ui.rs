@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read};
 use std::sync::OnceLock;
 
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use axum::body::Body;
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};

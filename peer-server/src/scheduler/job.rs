@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};
 use annals_peer::query::Explanation;
-use annals_transport::process::memory::Held;
-use annals_transport::{Caller, Scope};
+use annals_server::process::memory::Held;
+use annals_server::{Caller, Scope};
 use tokio::sync::Notify;
 
 use super::Scheduler;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use annals_transport::process::memory::{avoid_huge_pages, release_free, resident};
+use annals_server::process::memory::{avoid_huge_pages, release_free, resident};
 
 use super::{Job, JobId, POLL_INTERVAL, Rejection};
 use crate::config::Quota;

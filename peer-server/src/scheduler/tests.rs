@@ -3,8 +3,8 @@
 use std::num::NonZeroUsize;
 use std::pin::pin;
 
-use annals_transport::Principal;
-use annals_transport::auth::routes;
+use annals_server::Principal;
+use annals_server::auth::routes;
 use futures_util::FutureExt;
 
 use super::*;

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use annals_peer::Observations;
-use annals_transport::Balancing;
-use annals_transport::{Readiness, machine_name};
+use annals_server::Balancing;
+use annals_server::Readiness;
+use annals_transport::machine_name;
 use annals_wire::v1;
 use tokio::sync::watch;
 use tokio::time::sleep;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::AccessControl;
-use annals_transport::telemetry::secrets::shown;
-use annals_transport::{JwtVerifiers, Tasks};
+use annals_server::auth::AccessControl;
+use annals_server::{JwtVerifiers, Tasks};
+use annals_transport::secrets::shown;
 
 use crate::Result;
 use crate::config::{Config, parse_pair_at};

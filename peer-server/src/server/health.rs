@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_peer::Observations;
-use annals_transport::{Backoff, Readiness, State};
-use annals_transport::{CERTIFICATE, Condition, Conditions, ProgressWatch, reaches_another_host};
+use annals_server::{CERTIFICATE, Condition, Conditions, ProgressWatch};
+use annals_server::{Readiness, State};
+use annals_transport::Backoff;
+use annals_transport::reaches_another_host;
 use annals_wire::v1;
 use futures_util::future::join_all;
 use tokio::sync::watch;

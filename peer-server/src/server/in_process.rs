@@ -1,8 +1,8 @@
 //! The operations of a peer server for the program that embeds a peer.
 
 use annals_peer::Peer;
+use annals_server::server::serve_in_process;
 use annals_transport::client::Pipe;
-use annals_transport::server::serve_in_process;
 use annals_transport::{CancellationToken, TlsIdentity};
 use tokio::runtime::Handle;
 

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_transport::Server;
-use annals_transport::front_end::FrontEnds;
+use annals_server::Server;
+use annals_server::front_end::FrontEnds;
 use annals_transport::tls::WebTls;
 
 use crate::Result;

@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::AccessControl;
+use annals_server::auth::AccessControl;
 use annals_wire::v1;
 use annals_wire::v1::subscribe_response::Message;
 

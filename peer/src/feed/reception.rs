@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::telemetry::traces;
+use annals_server::telemetry::traces;
 use annals_transport::{RequestContext, TraceParent};
 use annals_wire::v1;
 use annals_wire::v1::subscribe_response::Message;

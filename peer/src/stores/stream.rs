@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_server::Caller;
 use annals_transactions::stream::{Outcome, Session, StreamWriter, start_of};
 use annals_transactions::{Author, Request, RequestChain};
-use annals_transport::Caller;
 use annals_wire::sizes::limit;
 use annals_wire::v1;
 use futures_util::Stream;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_server::Caller;
 use annals_store::Collected;
 use annals_store::is_outage;
 use annals_store::standalone::Standalone;
@@ -12,7 +13,6 @@ use annals_transactions::catalog::{check_name, incarnation_of, options_of};
 use annals_transactions::errors::{exists, unknown_outcome};
 use annals_transactions::{Author, request_of, tx_id_of};
 use annals_transactions::{is_fence, resending};
-use annals_transport::Caller;
 use annals_wire::db::{incarnation_to_wire, not_found};
 use annals_wire::sizes::limit;
 use annals_wire::v1;

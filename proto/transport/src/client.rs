@@ -7,17 +7,16 @@
 //! spread load.
 
 mod backoff;
-pub(crate) mod balancing;
+pub mod balancing;
 mod bearer;
 pub mod connect;
 mod connections;
-pub(crate) mod local_feed;
-#[cfg(feature = "listener")]
+pub mod local_feed;
 pub(crate) mod padding;
-pub(crate) mod pipe;
+pub mod pipe;
 pub mod segments;
 mod server_call;
-pub(crate) mod transactions;
+pub mod transactions;
 
 pub use backoff::Backoff;
 pub use bearer::Bearer;

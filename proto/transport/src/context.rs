@@ -17,12 +17,10 @@ use pin_project_lite::pin_project;
 use tracing::Span;
 
 use notes::NOTES;
-#[cfg(feature = "listener")]
-pub(crate) use notes::NotedChange;
-pub(crate) use notes::{Notes, Party, note, note_caller};
+pub use notes::{Noted, NotedChange};
+pub use notes::{Notes, Party, note, note_caller};
 pub use notes::{note_database, note_query, note_t};
-#[cfg(feature = "listener")]
-pub(crate) use trace_parent::random;
+pub use trace_parent::random;
 pub use trace_parent::{RequestId, TRACEPARENT_HEADER, TraceParent};
 #[doc(hidden)]
 pub use tracing;
@@ -31,7 +29,7 @@ pub use tracing;
 pub const SPAN_TARGET: &str = "annals::span";
 
 /// Whether this process exports traces.
-pub(crate) static IS_EXPORTING: AtomicBool = AtomicBool::new(false);
+pub static IS_EXPORTING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static CURRENT: Cell<Option<TraceParent>> = const { Cell::new(None) };
@@ -63,9 +61,12 @@ pub fn sampled_span() -> Option<Span> {
 /// A request's id and current span, or neither. Cloning it does not allocate.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    pub(crate) trace: Option<TraceParent>,
-    pub(crate) span: Span,
-    pub(crate) notes: Option<Notes>,
+    /// The id of the request, and its parent span.
+    pub trace: Option<TraceParent>,
+    /// The current span, if the request is sampled.
+    pub span: Span,
+    /// The notes, if the request may be audited.
+    pub notes: Option<Notes>,
 }
 
 impl RequestContext {

@@ -1,7 +1,7 @@
 //! TLS settings for clients and servers, loaded from certificate files and reloaded without closing connections.
 //!
 //! Only TLS 1.3 is supported, with aws-lc-rs. A server requests a client certificate and verifies it if one is
-//! presented. Whether a call requires one is decided per call ([`crate::auth`]), so health checks work without. When
+//! presented. Whether a call requires one is decided per call ([`annals_server::auth`]), so health checks work without. When
 //! any file changes, all settings are rebuilt, so the trusted CAs rotate too. Files that fail validation are never
 //! used. The web listener has a separate certificate, a [`WebTls`].
 
@@ -15,7 +15,7 @@ mod web;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use annals_edn::{Code, Error};
@@ -28,17 +28,15 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::auth::identity::Identity;
-use crate::telemetry::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
-use crate::telemetry::metrics::{Counter, Report};
-use crate::telemetry::pem::Pem;
-use crate::telemetry::secrets::shown;
+use crate::pem::Pem;
+use crate::secrets::shown;
 use certificate::Facts;
 
 pub use web::WebTls;
 
 /// An ALPN alias of HTTP/2 that marks a connection for segment transfers. The client also offers `h2`, for servers and
 /// proxies that do not know the alias.
-pub(crate) const BULK_PROTOCOL: &[u8] = b"annals-bulk";
+pub const BULK_PROTOCOL: &[u8] = b"annals-bulk";
 
 /// The certificates and the key of a process. Each is the path of a file, or the PEM text itself, which `Debug` and
 /// errors never show.
@@ -59,7 +57,7 @@ pub struct TlsIdentity(Arc<Inner>);
 struct Inner {
     source: Source,
     current: ArcSwap<Material>,
-    failed_reloads: Counter,
+    failed_reloads: AtomicU64,
     /// Whether a task reloads the files.
     is_watched: AtomicBool,
 }
@@ -122,7 +120,7 @@ impl TlsIdentity {
     fn from_source(source: Source) -> Result<Self, Error> {
         let material = source.read()?.as_ref().map_or_else(Material::none, Material::build)?;
         let current = ArcSwap::from_pointee(material);
-        let (failed_reloads, is_watched) = (Counter::default(), AtomicBool::new(false));
+        let (failed_reloads, is_watched) = (AtomicU64::default(), AtomicBool::new(false));
         Ok(Self(Arc::new(Inner { source, current, failed_reloads, is_watched })))
     }
 
@@ -131,7 +129,7 @@ impl TlsIdentity {
     /// # Errors
     /// As [`TlsIdentity::load`]. The current settings remain in use.
     pub fn reload(&self) -> Result<bool, Error> {
-        self.try_reload().inspect_err(|_| self.0.failed_reloads.add(1))
+        self.try_reload().inspect_err(|_| _ = self.0.failed_reloads.fetch_add(1, Ordering::Relaxed))
     }
 
     fn try_reload(&self) -> Result<bool, Error> {
@@ -161,18 +159,17 @@ impl TlsIdentity {
         self.0.current.load().identity.clone()
     }
 
-    /// Records the metrics of all certificates of a server, including that of its `web` listener.
-    pub(crate) fn record(&self, report: &mut Report, web: Option<&WebTls>) {
+    /// When the certificate of this process expires, if it has one, and when the first of its CAs does, in seconds since 1970.
+    #[must_use]
+    pub fn expiry_times(&self) -> (Option<i64>, i64) {
         let current = self.0.current.load();
-        if let Some(own) = &current.facts {
-            report.record(&CERTIFICATE_END, &["own"], own.not_after_s);
-        }
-        report.record(&CERTIFICATE_END, &["ca"], current.ca_end_s);
-        if let Some(web) = web {
-            report.record(&CERTIFICATE_END, &["web"], web.facts().not_after_s);
-        }
-        let failed = self.0.failed_reloads.get() + web.map_or(0, WebTls::failed_reloads);
-        report.record(&RELOADS_FAILED, &[], failed);
+        (current.facts.as_ref().map(|own| own.not_after_s), current.ca_end_s)
+    }
+
+    /// The number of reloads that have failed.
+    #[must_use]
+    pub fn failed_reloads(&self) -> u64 {
+        self.0.failed_reloads.load(Ordering::Relaxed)
     }
 
     /// The settings for a new connection. Reloads the files first unless a task watches them, which an application does
@@ -189,7 +186,7 @@ impl TlsIdentity {
     }
 
     /// Settings and cluster of a server.
-    pub(crate) fn server_config(&self) -> Result<(Arc<ServerConfig>, String), Error> {
+    pub fn server_config(&self) -> Result<(Arc<ServerConfig>, String), Error> {
         let current = self.0.current.load();
         match (&current.server, &current.identity) {
             (Some(server), Some(identity)) => Ok((server.clone(), identity.cluster.clone())),

@@ -6,8 +6,8 @@ use annals_db::tx::recorded_principal;
 use annals_db::{Actor, Db, T};
 use annals_edn::Error;
 use annals_query::policy::Policy;
-use annals_transport::Caller;
-use annals_transport::auth::RowPolicy;
+use annals_server::Caller;
+use annals_server::auth::RowPolicy;
 
 use crate::report::CommittedRequest;
 use crate::serializable::TokenSeal;

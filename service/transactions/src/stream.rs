@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::telemetry::traces::{ServerSpan, SharedCall};
-use annals_transport::{Backlog, BufferedRequests, Caller};
+use annals_server::telemetry::traces::{ServerSpan, SharedCall};
+use annals_server::{Backlog, BufferedRequests, Caller};
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, to_status, v1};
 use futures_util::stream::{self, BoxStream};
@@ -272,7 +272,7 @@ fn in_scope<T>(span: Option<&ServerSpan>, work: impl FnOnce() -> Result<T, Error
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use annals_transport::Scope;
+    use annals_server::Scope;
 
     use super::*;
 

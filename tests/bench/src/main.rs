@@ -45,7 +45,7 @@ use report::Report;
 use workload::Setup;
 
 #[global_allocator]
-static ALLOCATOR: annals_transport::Allocator = annals_transport::Allocator;
+static ALLOCATOR: annals_server::Allocator = annals_server::Allocator;
 
 /// Figures of Annals, and data to try it with.
 #[derive(Parser)]

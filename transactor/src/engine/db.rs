@@ -17,12 +17,12 @@ use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
+use annals_server::process::memory::{self, Reservation};
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_store::{cache_of, carry_over, tidy_among};
 use annals_transactions::HeldWarnings;
 use annals_transactions::{Evaluated, Evaluation, Evaluator};
 use annals_transport::SegmentSource;
-use annals_transport::process::memory::{self, Reservation};
 use annals_wire::v1;
 use bytes::Bytes;
 

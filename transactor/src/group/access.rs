@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::{AccessControl, check_change};
+use annals_server::auth::{AccessControl, check_change};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use annals_db::Incarnation;
-use annals_transport::telemetry::metrics::{Counter, Durations};
+use annals_server::telemetry::metrics::{Counter, Durations};
 use tokio::sync::{Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 

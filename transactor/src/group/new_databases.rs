@@ -8,10 +8,10 @@ use std::sync::{Mutex, MutexGuard};
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_server::Caller;
+use annals_server::auth::widening::{ANY_DATABASE, Lift, MAX_HINTED_GRANTS, Origin, lifted_by_copy};
 use annals_store::is_self_contained;
-use annals_transport::Caller;
 use annals_transport::auth::identity::Role;
-use annals_transport::auth::widening::{ANY_DATABASE, Lift, MAX_HINTED_GRANTS, Origin, lifted_by_copy};
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use annals_wire::v1;
 

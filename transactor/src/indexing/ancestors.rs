@@ -7,8 +7,8 @@ use std::collections::HashSet;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_server::Condition;
 use annals_store::{AncestorTag, LeaderMark, OwnerFiles};
-use annals_transport::Condition;
 use tokio::time::sleep;
 
 use super::ownership::{MAX_PERIOD, owner_files};

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_server::Condition;
 use annals_store::Hash;
 use annals_store::{LeaderMark, OwnerFiles, RootFile, is_damage};
-use annals_transport::Condition;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ancestors;

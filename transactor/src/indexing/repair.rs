@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_server::Readiness;
 use annals_store::parallel::for_each;
 use annals_store::{data_loss_note, is_damage};
-use annals_transport::Readiness;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_server::process::memory::release_free;
 use annals_store::is_damage;
 use annals_store::parallel::for_each;
-use annals_transport::process::memory::release_free;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 

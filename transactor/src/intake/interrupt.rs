@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::Supervisor;
 use annals_edn::{Code, Error};
-use annals_transport::process::runtime::give_way;
+use annals_transport::runtime::give_way;
 
 /// Functions that have run for this long yield their core to the threads that commit other transactions.
 const GIVE_WAY_AFTER: Duration = Duration::from_millis(1);

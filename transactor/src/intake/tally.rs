@@ -1,6 +1,6 @@
 //! Statistics of the writer, for metrics.
 
-use annals_transport::telemetry::metrics::{Counter, Durations};
+use annals_server::telemetry::metrics::{Counter, Durations};
 
 use super::turn::Accepted;
 

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use annals_db::Incarnation;
+use annals_server::auth::widening::ANY_DATABASE;
 use annals_store::is_self_contained;
-use annals_transport::auth::widening::ANY_DATABASE;
 use bytes::Bytes;
 
 use super::LogPosition;

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+pub(crate) use annals_server::auth::widening::RESTRICTIONS_VERSION;
 use annals_transport::auth::CLUSTER_VERSION;
-pub(crate) use annals_transport::auth::widening::RESTRICTIONS_VERSION;
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
 use bytes::Bytes;

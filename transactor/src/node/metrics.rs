@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_store::{cache, traffic};
-use annals_transport::Metrics;
-use annals_transport::telemetry::metrics::definitions as metric;
-use annals_transport::telemetry::metrics::{
+use annals_server::Metrics;
+use annals_server::telemetry::metrics::definitions as metric;
+use annals_server::telemetry::metrics::{
     Counter, DATABASES, Report, record_caches, record_disk, record_storage,
 };
+use annals_store::{cache, traffic};
 
 use crate::config::Config;
 use crate::engine::Engine;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Error;
+use annals_server::process::memory::choose_page_size;
+use annals_server::purge_immediately;
 use annals_store::is_outage;
 use annals_transport::machine_name;
-use annals_transport::process::memory::choose_page_size;
-use annals_transport::purge_immediately;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 

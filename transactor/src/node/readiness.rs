@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_transport::{Readiness, State};
+use annals_server::{Readiness, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::{Condition, Conditions};
+use annals_server::{Condition, Conditions};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::Config;

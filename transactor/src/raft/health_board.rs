@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use annals_transport::ProgressWatch;
+use annals_server::ProgressWatch;
 use annals_wire::v1;
 use tokio::sync::Notify;
 use tokio::time::Instant;

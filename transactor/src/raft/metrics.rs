@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use annals_transport::telemetry::metrics::Durations;
+use annals_server::telemetry::metrics::Durations;
 
 /// The durations of log syncs and snapshot writes in this process.
 #[derive(Default)]

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use annals_server::Principal;
 use annals_transport::Padding;
-use annals_transport::Principal;
 use annals_transport::auth::CLUSTER_VERSION;
 use annals_wire::v1::raft_service_server::RaftService;
 use annals_wire::{to_status, v1};

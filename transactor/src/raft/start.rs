@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
-use annals_transport::ProgressWatch;
-use annals_transport::process::runtime;
+use annals_server::ProgressWatch;
+use annals_transport::runtime;
 use bytes::Bytes;
 use openraft::errors::{Fatal, RaftError};
 use openraft::network::{NetSnapshot, RaftNetworkFactory};

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::auth::unguard_policy;
+use annals_server::auth::unguard_policy;
 use annals_wire::v1;
 use serde::Deserialize;
 

@@ -1,9 +1,9 @@
 //! `annals.v1.AccessService`.
 
 use annals_edn::{Code, Error};
-use annals_transport::audit::{note_changes, note_effects};
-use annals_transport::auth::unguard_policy;
-use annals_transport::timed;
+use annals_server::audit::{note_changes, note_effects};
+use annals_server::auth::unguard_policy;
+use annals_server::timed;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::access_service_server::AccessService;
 use annals_wire::{to_status, v1};

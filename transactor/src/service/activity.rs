@@ -7,8 +7,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_server::Caller;
 use annals_transport::context::{note_database, note_query};
-use annals_transport::{Caller, RequestId, Role};
+use annals_transport::{RequestId, Role};
 use annals_wire::error::CANCELLED_BY;
 use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::activity_service_server::ActivityService;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_server::server::log_level;
+use annals_server::{Conditions, hide_conditions};
+use annals_transport::Padding;
 use annals_transport::auth::CLUSTER_VERSION;
 use annals_transport::context::note_database;
-use annals_transport::server::log_level;
-use annals_transport::{Conditions, Padding, hide_conditions};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::admin_service_server::AdminService;

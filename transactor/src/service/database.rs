@@ -2,10 +2,10 @@
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_server::{Caller, timed};
 use annals_store::self_contained;
 use annals_transactions::catalog::options_of;
 use annals_transport::client::LINEARIZABLE;
-use annals_transport::{Caller, timed};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::database_service_server::DatabaseService;

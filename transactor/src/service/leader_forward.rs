@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
-use annals_transport::{Caller, RequestContext, child_span};
+use annals_server::Caller;
+use annals_transport::{RequestContext, child_span};
 use annals_wire::in_doubt;
 use annals_wire::{from_status, may_have_acted, to_status};
 use tokio::time::Instant;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_server::release_thread_pages;
 use annals_store::Hash;
 use annals_store::{HotList, Upload, has_all, is_loss};
 use annals_transport::context::note_database;
-use annals_transport::release_thread_pages;
 use annals_wire::db::limits_to_wire;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::v1::segment_service_server::SegmentService;

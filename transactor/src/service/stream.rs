@@ -9,10 +9,10 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_server::Backlog;
+use annals_server::telemetry::traces::SharedCall;
 use annals_transactions::stream::{Outcome, Session, StreamWriter, split_first, start_of};
-use annals_transport::Backlog;
 use annals_transport::context::note_t;
-use annals_transport::telemetry::traces::SharedCall;
 use annals_wire::sizes::limit;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{from_status, is_broken, to_status, v1};

@@ -2,11 +2,11 @@
 
 use annals_db::Incarnation;
 use annals_edn::Error;
+use annals_server::server::{Outcomes, outcomes};
+use annals_server::{Backlog, Caller, timed};
 use annals_transactions::{is_fence, resending};
 use annals_transactions::{request_of, tx_id_of};
 use annals_transport::context::note_t;
-use annals_transport::server::{Outcomes, outcomes};
-use annals_transport::{Backlog, Caller, timed};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::sizes::{fitted, limit};
 use annals_wire::unless_final;

@@ -8,7 +8,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use annals_transport::{Operation, ProgressWatch};
+use annals_server::{Operation, ProgressWatch};
 use openraft::storage::RaftLogStorage;
 use openraft::{LogState, RaftLogReader};
 use tokio::sync::{mpsc, oneshot};

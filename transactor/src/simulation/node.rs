@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::ProgressWatch;
+use annals_server::ProgressWatch;
 use annals_wire::v1;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;

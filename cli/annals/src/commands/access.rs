@@ -10,10 +10,10 @@ mod transfer;
 use std::process::ExitCode;
 
 use annals_client::{Client, Code, Error};
-use annals_transport::auth::check_change;
+use annals_server::auth::check_change;
+use annals_server::auth::widening::{RESTRICTIONS_VERSION, Transition};
 use annals_transport::auth::keys::random_secret;
-use annals_transport::auth::widening::{RESTRICTIONS_VERSION, Transition};
-use annals_transport::process::settings::nearest;
+use annals_transport::settings::nearest;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use annals_client::Profile;
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
-use annals_transport::process::settings::{self, Key, Kind};
+use annals_transport::settings::{self, Key, Kind};
 
 use crate::args::{ConfigArguments, ConfigCommand, ConfigKind};
 use crate::commands::Outcome;
@@ -132,7 +132,7 @@ fn explained(name: &str) -> Result<String, Error> {
     for kind in Kind::ALL {
         let keys = settings::keys(kind);
         let Some(Key { path, default, meaning }) = keys.iter().find(|key| key.path == name) else {
-            let error = annals_transport::process::settings::unknown(kind, name);
+            let error = annals_transport::settings::unknown(kind, name);
             // Prefer the error of a kind that has a similar key.
             let is_near = error.hint_text().is_some_and(|hint| hint.starts_with("did you mean"));
             unknown = if is_near { Some(error) } else { unknown.or(Some(error)) };

@@ -16,8 +16,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::NonBlockingWriter;
-use annals_transport::process::Signals;
+use annals_server::NonBlockingWriter;
+use annals_server::process::Signals;
 
 use crate::args::DevArguments;
 use crate::commands::{Outcome, internal};

@@ -16,7 +16,7 @@ use annals_client::Profile;
 use annals_client::profile::PROFILE_VARIABLE;
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
-use annals_transport::process::settings::Kind;
+use annals_transport::settings::Kind;
 
 use super::config::{detect_kind, unknown_kind};
 use crate::args::ProcessSettings;

@@ -12,7 +12,7 @@ use annals_edn::counted;
 use annals_edn::render::render;
 use annals_edn::{Code, Error, Kind};
 use annals_files::{Choices, Format, Plan, Schema, precision};
-use annals_transport::auth::widening::covers;
+use annals_server::auth::widening::covers;
 use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;

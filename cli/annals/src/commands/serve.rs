@@ -6,10 +6,11 @@ use std::process::ExitCode;
 
 use annals_edn::Error;
 use annals_peer_server::PeerServer;
-use annals_transport::process::Signals;
-use annals_transport::process::settings::Kind;
-use annals_transport::telemetry::traces;
-use annals_transport::{NonBlockingWriter, Settings};
+use annals_server::NonBlockingWriter;
+use annals_server::process::Signals;
+use annals_server::telemetry::traces;
+use annals_transport::Settings;
+use annals_transport::settings::Kind;
 
 use super::dev::children::{READY_PREFIX, WEB_PREFIX};
 use super::dev::transient;

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
 use annals_edn::{Code, Error};
 use annals_peer_server::http::datahike::pair_of_token;
-use annals_transport::telemetry::logging::set_level;
+use annals_server::telemetry::logging::set_level;
 
 use self::config::Config;
 use super::Outcome;

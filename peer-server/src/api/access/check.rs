@@ -10,8 +10,9 @@ use annals_peer::db::components::{NamedIndex, select};
 use annals_peer::db::form::form;
 use annals_peer::db::{Actor, Datom, Db};
 use annals_peer::query::policy::Policies;
-use annals_transport::auth::{RowPolicy, parse_claims};
-use annals_transport::{Caller, Principal, Role};
+use annals_server::auth::{RowPolicy, parse_claims};
+use annals_server::{Caller, Principal};
+use annals_transport::Role;
 use annals_wire::error_location::in_field;
 use annals_wire::v1;
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use annals_edn::{Code, Error};
 use annals_live::ViewKey;
-use annals_transport::telemetry::metrics::Counter;
+use annals_server::telemetry::metrics::Counter;
 
 use crate::Result;
 use crate::config::Quota;

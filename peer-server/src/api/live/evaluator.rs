@@ -7,7 +7,7 @@ use annals_edn::{Code, Error, Kind};
 use annals_live::{Answer, Context, Definition as _, Evaluated, Evaluation, Limits, StreamId};
 use annals_peer::db::{Db, T};
 use annals_peer::query::{QueryCtx, QueryLimits};
-use annals_transport::Caller;
+use annals_server::Caller;
 
 use super::accounts::Payer;
 use super::definition::Definition;

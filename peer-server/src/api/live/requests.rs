@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::v1;
 use futures_util::{Stream, StreamExt};
 use tokio::sync::{mpsc, watch};

@@ -14,7 +14,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_live::{Progress, StreamId, Update};
 use annals_peer::db::{Db, Schema};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error::retry_delay;
 use annals_wire::v1;

@@ -14,7 +14,7 @@ use annals_edn::{Code, Error, Kind};
 use annals_peer::Database;
 use annals_peer::db::bootstrap::is_reserved;
 use annals_peer::db::{Datom, EntityId, T};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::v1::transact_stream_request::Request;

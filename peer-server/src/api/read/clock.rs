@@ -19,5 +19,5 @@ fn nanos_at(moment: Instant) -> u64 {
 /// A timer that measures the time since `moment`.
 #[must_use]
 pub fn timer(moment: Instant) -> Timer<'static> {
-    Timer::since(&nanos, nanos_at(moment)).giving_way(annals_transport::process::runtime::give_way)
+    Timer::since(&nanos, nanos_at(moment)).giving_way(annals_transport::runtime::give_way)
 }

@@ -1,7 +1,7 @@
 //! The state of a resumable read: validation of its resume token, the rows to return, and the tokens to issue.
 
 use annals_edn::{Code, Error};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::{Message, v1};
 
 use super::cursor::Page;

@@ -89,8 +89,8 @@ mod tests {
     use std::sync::Arc;
 
     use annals_peer::query::Governor;
-    use annals_transport::auth::routes;
-    use annals_transport::{Caller, Principal};
+    use annals_server::auth::routes;
+    use annals_server::{Caller, Principal};
 
     use super::super::workers::{Thread, Workers};
     use super::*;

@@ -4,7 +4,7 @@
 //! or has failed, the read runs again from the request's token.
 
 use annals_edn::Error;
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::{Message, v1};
 use futures_util::{StreamExt, stream};
 

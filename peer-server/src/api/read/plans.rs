@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use annals_edn::read_one;
 use annals_peer::query::policy::Policies;
 use annals_peer::query::{Pattern, PreparedCell, Resources};
-use annals_transport::process::memory::limit;
+use annals_server::process::memory::limit;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 

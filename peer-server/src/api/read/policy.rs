@@ -10,8 +10,8 @@ use annals_edn::{Code, Error};
 use annals_peer::Database;
 use annals_peer::db::{Actor, Db};
 use annals_peer::query::policy::{Policies, Policy};
-use annals_transport::auth::RowPolicy;
-use annals_transport::{Caller, Principal};
+use annals_server::auth::RowPolicy;
+use annals_server::{Caller, Principal};
 
 use super::cursor::seal::PolicyBasis;
 use crate::Result;

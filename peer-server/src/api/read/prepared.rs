@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use annals_peer::db::{Incarnation, T};
-use annals_transport::Caller;
-use annals_transport::auth::RowPolicy;
+use annals_server::Caller;
+use annals_server::auth::RowPolicy;
 use futures_util::future::BoxFuture;
 
 use crate::Result;

@@ -6,7 +6,7 @@ use annals_edn::{Code, Error, Node, read_one};
 use annals_peer::db::database::AttributeTally;
 use annals_peer::db::{Db, EntityId, Keyword, Options, Partition, Schema};
 use annals_peer::query::{self, Governor};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::sizes::{checked, fitted, limit};
 use annals_wire::value::from_edn;

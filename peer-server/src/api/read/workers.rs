@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use annals_peer::store::cache::MemoryOnly;
 use annals_peer::store::trace_reads;
+use annals_server::telemetry::metrics::{Counter, Durations};
 use annals_transactions::with_read_token;
 use annals_transport::child_span;
 use annals_transport::context::RequestContext;
-use annals_transport::telemetry::metrics::{Counter, Durations};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Dialect, Error};
-use annals_transport::Caller;
-use annals_transport::front_end::{Exchange, Response};
+use annals_server::Caller;
+use annals_server::front_end::{Exchange, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;

@@ -2,8 +2,8 @@
 
 use annals_edn::{Code, Edn, Error, Kind};
 use annals_formats::uuid_text;
-use annals_transport::Caller;
-use annals_transport::front_end::Response;
+use annals_server::Caller;
+use annals_server::front_end::Response;
 use annals_wire::v1;
 use annals_wire::v1::SchemaFlexibility;
 use annals_wire::value::without_schema;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, is_name};
 use annals_peer::db::{EntityId, Schema};
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use annals_wire::v1::query_input::Input;
 use annals_wire::v1::{DatomsMode, IndexKind};
 use annals_wire::{Rows, v1};

@@ -1,7 +1,7 @@
 //! The functions that return entities as maps.
 
 use annals_edn::{Code, Edn, Error, Node, is_name};
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
 use annals_wire::value::{to_edn, without_schema};

@@ -1,7 +1,7 @@
 //! Errors as Datahike's `{:msg :ex-data}`.
 
 use annals_edn::{Code, Edn, Error};
-use annals_transport::front_end::public_details;
+use annals_server::front_end::public_details;
 
 use super::writer::map_of;
 

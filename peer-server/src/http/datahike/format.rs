@@ -2,7 +2,7 @@
 
 use annals_edn::{Code, Edn, Error};
 use annals_formats::transit::{self, Encoding};
-use annals_transport::front_end::{Head, Response, with_status};
+use annals_server::front_end::{Head, Response, with_status};
 use annals_wire::error_location::in_field;
 use annals_wire::footprint::Footprint;
 use http::StatusCode;

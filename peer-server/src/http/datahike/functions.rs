@@ -1,9 +1,9 @@
 //! The route table: one row for each function of Datahike's API that is supported.
 
 use annals_edn::{Code, Error};
+use annals_server::auth::routes::{Access, Lifetime, Route, ScopeRule};
+use annals_server::front_end::Response;
 use annals_transport::Role::{Admin, Reader, Writer};
-use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
-use annals_transport::front_end::Response;
 use futures_util::future::BoxFuture;
 
 use super::call::Call;

@@ -5,7 +5,7 @@ mod results;
 
 use annals_edn::{Code, Edn, Error};
 use annals_formats::edn;
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use annals_wire::error_location::FIELD;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input;

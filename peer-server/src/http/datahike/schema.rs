@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use annals_edn::{Edn, Keyword, Node};
 use annals_peer::db::bootstrap::{FIRST_ELEMENT, is_reserved};
 use annals_peer::db::{Attribute, Cardinality, EntityId, Schema};
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use annals_wire::{Rows, v1};
 use futures_util::StreamExt;
 

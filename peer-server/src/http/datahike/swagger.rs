@@ -1,7 +1,7 @@
 //! The Swagger 2.0 document, which is generated from the route table, and the page that shows it.
 
-use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
-use annals_transport::front_end::Response;
+use annals_server::auth::routes::{Access, Lifetime, Route, ScopeRule};
+use annals_server::front_end::Response;
 use serde_json::{Map, Value, json};
 
 use super::format::Format;

@@ -3,8 +3,8 @@
 //! That token can be any string, so it is not installed itself: its hash is the secret of a key pair.
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::AccessControl;
-use annals_transport::front_end::{Credential, Head};
+use annals_server::auth::AccessControl;
+use annals_server::front_end::{Credential, Head};
 use http::header::AUTHORIZATION;
 
 /// The key of the pair. A server that has this pair checks tokens against it alone, so the key must be one that no

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node};
 use annals_peer::db::Schema;
-use annals_transport::Caller;
-use annals_transport::front_end::Response;
+use annals_server::Caller;
+use annals_server::front_end::Response;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::value::without_schema;
 use annals_wire::{Rows, v1};

@@ -1,7 +1,7 @@
 //! The functions that only derive a value from a pointer. They read no database.
 
 use annals_edn::Edn;
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use annals_wire::value::without_schema;
 
 use super::arguments::Arguments;

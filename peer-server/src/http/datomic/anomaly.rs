@@ -5,7 +5,7 @@
 //! minute.
 
 use annals_edn::{Code, Edn, Error, Kind, read_one};
-use annals_transport::front_end::{Head, public_details};
+use annals_server::front_end::{Head, public_details};
 
 use crate::scheduler::CANCELLED_BY;
 

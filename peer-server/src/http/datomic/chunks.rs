@@ -1,7 +1,7 @@
 //! One chunk of a query, an index scan or an index pull. Each is one page of a resumable read.
 
 use annals_edn::{Code, Error};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::error_location::FIELD;
 use annals_wire::rows::Rows;
 use annals_wire::v1;

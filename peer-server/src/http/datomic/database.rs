@@ -5,7 +5,7 @@
 
 use annals_edn::{Code, Edn, Error, Kind};
 use annals_peer::db::{EntityId, T};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::v1;
 use annals_wire::v1::read_level::Level;
 use annals_wire::v1::time_point::Point;

@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::rows::{Cell, Rows};
 use annals_wire::v1;
 use bytes::Buf;

@@ -1,7 +1,7 @@
 //! `:transact` and `:with`, and the transaction report that both return.
 
 use annals_edn::{Code, Edn, Error};
-use annals_transport::Caller;
+use annals_server::Caller;
 use annals_wire::rows::Rows;
 use annals_wire::{Message, v1};
 

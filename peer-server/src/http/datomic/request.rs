@@ -5,8 +5,8 @@
 
 use annals_edn::{Code, Edn, Error, Node};
 use annals_formats::transit::{self, Encoding};
+use annals_server::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use annals_transport::Role;
-use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use annals_wire::footprint::Footprint;
 use annals_wire::v1;
 use annals_wire::value::literal;

@@ -6,7 +6,7 @@
 
 use annals_edn::{Code, Error};
 use annals_formats::instant_text;
-use annals_transport::front_end::{Credential, Head};
+use annals_server::front_end::{Credential, Head};
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 
@@ -141,7 +141,7 @@ fn rejected(message: impl Into<String>) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use annals_transport::front_end::Listener;
+    use annals_server::front_end::Listener;
 
     use super::*;
 

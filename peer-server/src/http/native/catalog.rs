@@ -1,7 +1,7 @@
 //! Serves the catalog of databases, and the description of the caller.
 
 use annals_edn::{Edn, read_one};
-use annals_transport::front_end::{Exchange, Response};
+use annals_server::front_end::{Exchange, Response};
 use annals_wire::v1;
 use annals_wire::v1::{AccessRole, SchemaFlexibility};
 use http::StatusCode;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_transport::front_end::{Exchange, Head, Response, streamed};
+use annals_server::front_end::{Exchange, Head, Response, streamed};
 use annals_transport::{CancellationToken, RequestId};
 use annals_wire::Rows;
 use annals_wire::error_location::FIELD;

@@ -1,8 +1,8 @@
 //! Serves the status of the cluster, its running queries and their statistics.
 
 use annals_edn::Edn;
+use annals_server::front_end::{Exchange, Response};
 use annals_transport::client::ServerCall;
-use annals_transport::front_end::{Exchange, Response};
 use annals_wire::v1;
 
 use super::operations::Inspection;

@@ -4,10 +4,10 @@ use std::future::ready;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use annals_server::auth::routes::{Access, Lifetime, Route, ScopeRule};
+use annals_server::front_end::websocket::{Messages, Renew, WebSocket, WebSocketService};
+use annals_server::front_end::{Exchange, FrontEnd, Head, Response, method_not_allowed};
 use annals_transport::Role::Reader;
-use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
-use annals_transport::front_end::websocket::{Messages, Renew, WebSocket, WebSocketService};
-use annals_transport::front_end::{Exchange, FrontEnd, Head, Response, method_not_allowed};
 use annals_wire::footprint::MessageType;
 use annals_wire::{Message, encode_error, v1};
 use bytes::Bytes;

@@ -6,7 +6,7 @@ mod schemas;
 
 use std::sync::LazyLock;
 
-use annals_transport::auth::routes::{Access, ScopeRule};
+use annals_server::auth::routes::{Access, ScopeRule};
 use http::Method;
 use serde_json::{Map, Value, json};
 

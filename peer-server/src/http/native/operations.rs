@@ -2,8 +2,8 @@
 
 mod parameters;
 
+use annals_server::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use annals_transport::Role::{self, Admin, Reader, Writer};
-use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use http::Method;
 pub use parameters::{ACCESS_TOKEN, DATABASE_INPUT, Kind, Parameter};
 use parameters::{

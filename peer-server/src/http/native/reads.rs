@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, read_one};
-use annals_transport::Caller;
-use annals_transport::front_end::{Exchange, Response};
+use annals_server::Caller;
+use annals_server::front_end::{Exchange, Response};
 use annals_wire::v1;
 use annals_wire::v1::ResultShape;
 use base64::Engine;

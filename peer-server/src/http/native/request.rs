@@ -13,7 +13,7 @@ use std::borrow::Cow;
 
 use annals_edn::{Code, Error};
 use annals_formats::json;
-use annals_transport::front_end::{Exchange, Head, with_status};
+use annals_server::front_end::{Exchange, Head, with_status};
 use annals_wire::footprint::Footprint;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};

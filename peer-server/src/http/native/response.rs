@@ -7,7 +7,7 @@ pub(super) mod rows;
 pub(super) mod warnings;
 
 use annals_edn::Edn;
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderName, HeaderValue};

@@ -1,7 +1,7 @@
 //! Serves transactions: committing them, evaluating them speculatively, and looking up their ids.
 
 use annals_edn::{Code, Edn, Error};
-use annals_transport::front_end::{Exchange, Head, Response};
+use annals_server::front_end::{Exchange, Head, Response};
 use annals_wire::error_location::FIELD;
 use annals_wire::{Rows, v1};
 use bytes::Bytes;

@@ -22,8 +22,6 @@ use annals_edn::{Code, Error};
 use annals_wire::v1;
 use bytes::Bytes;
 
-pub use super::principal::Principal;
-
 /// The suffix of DNS names that are identities.
 const HOST_SUFFIX: &str = ".annals.internal";
 
@@ -197,14 +195,14 @@ impl Identity {
     }
 
     /// The identities among the names of a certificate.
-    pub(crate) fn all(uris: &[String], hosts: &[String]) -> impl Iterator<Item = Self> {
+    pub fn all(uris: &[String], hosts: &[String]) -> impl Iterator<Item = Self> {
         let of_uris = uris.iter().filter_map(|uri| Self::parse(uri));
         of_uris.chain(hosts.iter().filter_map(|host| Self::parse_host(host)))
     }
 
     /// This identity, listing no other database than `database`. If it does not cover that one, it keeps only its name,
     /// which selects its grants.
-    pub(super) fn narrowed_to(&self, database: &str) -> Self {
+    pub fn narrowed_to(&self, database: &str) -> Self {
         let Subject::LimitedClient(name, roles, databases) = &self.subject else { return self.clone() };
         let subject = match databases.iter().any(|listed| listed == database) {
             true => Subject::LimitedClient(name.clone(), roles.clone(), vec![database.to_owned()]),
@@ -214,7 +212,7 @@ impl Identity {
     }
 
     /// Its name, if it is a client.
-    pub(super) fn client_name(&self) -> Option<&str> {
+    pub fn client_name(&self) -> Option<&str> {
         match &self.subject {
             Subject::Client(name, _) | Subject::LimitedClient(name, ..) => Some(name),
             Subject::Node(_) | Subject::Authority => None,
@@ -222,7 +220,7 @@ impl Identity {
     }
 
     /// Its id, if it is a node.
-    pub(super) fn node_id(&self) -> Option<&str> {
+    pub fn node_id(&self) -> Option<&str> {
         match &self.subject {
             Subject::Node(id) => Some(id),
             Subject::Client(..) | Subject::LimitedClient(..) | Subject::Authority => None,
@@ -230,7 +228,7 @@ impl Identity {
     }
 
     /// The highest role it has.
-    pub(super) fn role(&self) -> Option<Role> {
+    pub fn role(&self) -> Option<Role> {
         match &self.subject {
             Subject::Node(_) => Some(Role::Node),
             Subject::Client(_, roles) | Subject::LimitedClient(_, roles, _) => roles.iter().copied().max(),
@@ -239,7 +237,7 @@ impl Identity {
     }
 
     /// The databases it is limited to; none if it may use all.
-    pub(super) fn databases(&self) -> &[String] {
+    pub fn databases(&self) -> &[String] {
         match &self.subject {
             Subject::LimitedClient(_, _, databases) => databases,
             Subject::Client(..) | Subject::Node(_) | Subject::Authority => &[],
@@ -263,7 +261,7 @@ impl fmt::Display for Identity {
 }
 
 /// The URIs of `identities`, separated by spaces.
-pub(super) fn encode_identities(identities: &[Identity]) -> Bytes {
+pub fn encode_identities(identities: &[Identity]) -> Bytes {
     identities.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ").into()
 }
 
@@ -271,7 +269,8 @@ fn list(roles: &[Role]) -> String {
     roles.iter().map(|role| role.as_str()).collect::<Vec<_>>().join(",")
 }
 
-pub(super) fn check_name(what: &str, name: &str) -> Result<(), Error> {
+/// Checks that `name` can be that of a cluster or a client. `what` describes it in the error.
+pub fn check_name(what: &str, name: &str) -> Result<(), Error> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if !name.is_empty() && name.len() <= 128 && name.bytes().all(legal) {
         return Ok(());
@@ -281,7 +280,8 @@ pub(super) fn check_name(what: &str, name: &str) -> Result<(), Error> {
         .with("name", name))
 }
 
-pub(super) fn check_database(name: &str) -> Result<(), Error> {
+/// Checks that a certificate can list the database `name`.
+pub fn check_database(name: &str) -> Result<(), Error> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     if !name.is_empty() && name.len() <= 128 && name.bytes().all(legal) {
         return Ok(());
@@ -290,6 +290,3 @@ pub(super) fn check_database(name: &str) -> Result<(), Error> {
         .hint("use up to 128 letters, digits and hyphens")
         .with("database", name))
 }
-
-#[cfg(test)]
-mod tests;

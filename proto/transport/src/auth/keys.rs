@@ -5,7 +5,8 @@ use annals_wire::v1;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 
-pub(super) const PREFIX: &str = "annals_";
+/// The start of every access key.
+pub const PREFIX: &str = "annals_";
 const ID_DIGITS: usize = 16;
 /// A secret that is cut off after this many digits still counts as one.
 const MIN_SECRET_DIGITS: usize = 32;
@@ -45,17 +46,19 @@ pub fn has_key(text: &str) -> bool {
     text.contains("PRIVATE KEY-----") || text.split(PREFIX).skip(1).any(is_access_key)
 }
 
-pub(super) fn hash(key: &str) -> Digest {
+/// The hash of a key, which is all that the rules store of it.
+pub fn hash(key: &str) -> Digest {
     digest(&SHA256, key.as_bytes())
 }
 
 /// The ID part of `key`, or an empty string.
-pub(super) fn id_of(key: &str) -> &str {
+pub fn id_of(key: &str) -> &str {
     let id = key.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_'));
     id.map_or("", |(id, _)| id)
 }
 
-pub(crate) fn is_id(text: &str) -> bool {
+/// Whether `text` has the form of the id in a key.
+pub fn is_id(text: &str) -> bool {
     text.len() == ID_DIGITS && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 

@@ -14,6 +14,6 @@ pub fn supported_version(user_agent: Option<&[u8]>) -> u32 {
 }
 
 /// The `user-agent` of this build.
-pub(crate) fn user_agent() -> String {
+pub fn user_agent() -> String {
     format!("{PRODUCT}{CLUSTER_VERSION}")
 }

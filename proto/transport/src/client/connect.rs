@@ -7,7 +7,7 @@
 //! certificate ([`opening`]).
 
 mod dial;
-pub(crate) mod names;
+pub mod names;
 mod opening;
 
 use std::io;
@@ -25,8 +25,8 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use crate::auth::user_agent;
-use crate::process::repoll::Executor;
-use crate::telemetry::secrets::shown;
+use crate::repoll::Executor;
+use crate::secrets::shown;
 use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
 
@@ -121,7 +121,6 @@ pub(crate) async fn connect_to_each_address(
 }
 
 /// Whether a host other than this one accepts or refuses a TCP connection to `endpoint` within `timeout`.
-#[cfg(feature = "listener")]
 pub async fn reaches_another_host(endpoint: &str, timeout: Duration) -> bool {
     let Ok((_, Address { host, port, .. })) = parse(endpoint) else { return false };
     let Ok(Ok(addresses)) = tokio::time::timeout(timeout, dial::addresses(&host, port)).await else {

@@ -13,9 +13,9 @@ use crate::auth::user_agent;
 /// The bytes in flight in each direction. A writer waits once they are reached.
 const BUFFER_BYTES: usize = 256 << 10;
 /// The HTTP/2 receive window of each stream, in both directions.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+pub const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// The HTTP/2 receive window of the connection. Streams that nobody reads must not use it up.
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
+pub const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
 /// The way to a server in this process. The server lives as long as a clone of it, or a connection through it.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub struct Pipe(Arc<dyn Fn(DuplexStream) + Send + Sync>);
 
 impl Pipe {
     /// `serve` receives the server's end of each new connection.
-    pub(crate) fn new(serve: impl Fn(DuplexStream) + Send + Sync + 'static) -> Pipe {
+    pub fn new(serve: impl Fn(DuplexStream) + Send + Sync + 'static) -> Pipe {
         Pipe(Arc::new(serve))
     }
 

@@ -30,7 +30,7 @@ use tower::ServiceExt;
 use crate::client::connect::ConnectOptions;
 use crate::client::connections::Connections;
 use crate::client::{Backoff, Bearer};
-use crate::process::runtime::SideRuntime;
+use crate::runtime::SideRuntime;
 use crate::tls::TlsIdentity;
 
 /// The name of a segment: the hash of its bytes.
@@ -156,13 +156,11 @@ impl SegmentSource {
 }
 
 /// Makes a fetch from `source` fail once no fetch has received data for a second while `is_cut_off` is true.
-#[cfg(feature = "listener")]
 pub fn abandon_fetches_if(source: &SegmentSource, is_cut_off: impl Fn() -> bool + Send + Sync + 'static) {
     source.fetcher.is_cut_off.get_or_init(|| Box::new(is_cut_off));
 }
 
 /// Whether a member's fetch has failed although the nodes that responded form a majority with it.
-#[cfg(feature = "listener")]
 #[must_use]
 pub fn has_reached_majority(error: &Error) -> bool {
     error.detail(RESPONSES).is_some()

@@ -28,13 +28,13 @@ use crate::client::bearer::AUTHORIZATION;
 use crate::context::{RequestContext, TraceParent};
 
 /// The maximum size of one response, which contains the transaction's datoms.
-pub(crate) const ANSWER_BYTES: usize = 64 << 20;
+pub const ANSWER_BYTES: usize = 64 << 20;
 /// The allowance for the framing around the responses in a message.
 const ENVELOPE_BYTES: usize = 1 << 20;
 /// A larger transaction uses its own call, so that it does not delay small ones.
 const MAX_SHARED_BYTES: usize = 64 << 10;
 /// The maximum number of transactions in flight on one call.
-pub(crate) const MAX_PENDING: usize = 1024;
+pub const MAX_PENDING: usize = 1024;
 /// The maximum number of transactions per message.
 const MAX_PER_MESSAGE: usize = 128;
 /// A message of several transactions is at most this large, so that the server can admit it at once.
@@ -72,7 +72,8 @@ struct State {
     sender: Option<Waker>,
 }
 
-pub(crate) type Answer = Result<v1::TransactResponse, Status>;
+/// The outcome of one transaction.
+pub type Answer = Result<v1::TransactResponse, Status>;
 
 impl Transactions {
     /// Creates a multiplexer on `channel`.

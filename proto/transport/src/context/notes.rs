@@ -19,7 +19,7 @@ thread_local! {
 }
 
 /// An authenticated party, as the audit log names it.
-pub(crate) trait Party: Send + Sync + 'static {
+pub trait Party: Send + Sync + 'static {
     /// The principal, such as `key:shop`.
     fn principal_id(&self) -> &str;
     /// The kind of credential, and which one it is. Never a secret.
@@ -28,54 +28,61 @@ pub(crate) trait Party: Send + Sync + 'static {
 
 /// The notes of one request. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Notes(Arc<Mutex<Noted>>);
+pub struct Notes(Arc<Mutex<Noted>>);
 
 /// The contents of [`Notes`].
 #[derive(Clone, Default)]
-pub(crate) struct Noted {
+pub struct Noted {
     /// The original client, also if the request was forwarded.
-    pub(crate) caller: Option<Arc<dyn Party>>,
-    pub(crate) databases: Vec<String>,
+    pub caller: Option<Arc<dyn Party>>,
+    /// The databases that the request names.
+    pub databases: Vec<String>,
     /// The t of the transaction that the request committed.
-    pub(crate) t: Option<u64>,
+    pub t: Option<u64>,
     /// The id in an access key that was rejected.
-    pub(crate) key_id: Option<String>,
+    pub key_id: Option<String>,
     /// Whether that key was revoked, which is not disclosed to the caller.
-    pub(crate) is_revoked: bool,
+    pub is_revoked: bool,
     /// Whether the request was served although the access rules were stale.
-    pub(crate) has_stale_rules: bool,
+    pub has_stale_rules: bool,
     /// The query id or request id of the queries that the request cancels.
-    pub(crate) query_id: Option<String>,
+    pub query_id: Option<String>,
     /// The requested changes to the access rules.
-    pub(crate) changes: Vec<NotedChange>,
+    pub changes: Vec<NotedChange>,
     /// Whether each of them had an effect. Empty unless the request succeeded.
-    pub(crate) effects: Vec<bool>,
+    pub effects: Vec<bool>,
 }
 
 /// One change to the access rules, as fields of its audit record.
 #[derive(Clone, Default, Serialize)]
-pub(crate) struct NotedChange {
-    pub(crate) change: String,
+pub struct NotedChange {
+    /// A description without secrets.
+    pub change: String,
     /// The id of a new key.
     #[serde(skip)]
-    pub(crate) key_id: Option<String>,
+    pub key_id: Option<String>,
+    /// The conditions of a grant.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) when: Vec<String>,
+    pub when: Vec<String>,
+    /// Its read predicate.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) read_policy: String,
+    pub read_policy: String,
+    /// Its write predicate.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) write_policy: String,
+    pub write_policy: String,
+    /// The functions that its policy allows.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) functions: Vec<String>,
+    pub functions: Vec<String>,
 }
 
 impl Notes {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Noted> {
+    /// Locks the contents.
+    pub fn lock(&self) -> MutexGuard<'_, Noted> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Separate notes that start with the contents of these.
-    pub(crate) fn fork(&self) -> Self {
+    pub fn fork(&self) -> Self {
         Self(Arc::new(Mutex::new(self.lock().clone())))
     }
 }
@@ -87,7 +94,7 @@ impl fmt::Debug for Notes {
 }
 
 /// Notes who made the current request. The last call wins.
-pub(crate) fn note_caller<P: Party>(caller: &Arc<P>) {
+pub fn note_caller<P: Party>(caller: &Arc<P>) {
     note(|noted| noted.caller = Some(caller.clone()));
 }
 
@@ -112,6 +119,7 @@ pub fn note_query(id: &str) {
     note(|noted| noted.query_id = Some(id.to_owned()));
 }
 
-pub(crate) fn note(write: impl FnOnce(&mut Noted)) {
+/// Changes the notes of the current request, if it has any.
+pub fn note(write: impl FnOnce(&mut Noted)) {
     NOTES.with_borrow(|notes| notes.as_ref().map(|notes| write(&mut notes.lock())));
 }

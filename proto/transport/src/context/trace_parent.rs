@@ -14,14 +14,17 @@ const LENGTH: usize = 55;
 
 /// Identifies a request in errors, log lines and traces. It is the request's trace id, and displays as 32 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct RequestId(pub(crate) u128);
+pub struct RequestId(pub u128);
 
 /// A position in a trace, which the receiver of a request continues from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceParent {
-    pub(crate) request_id: RequestId,
-    pub(crate) span_id: u64,
-    pub(crate) is_sampled: bool,
+    /// The trace id.
+    pub request_id: RequestId,
+    /// The id of the parent span.
+    pub span_id: u64,
+    /// Whether the parent is exported.
+    pub is_sampled: bool,
 }
 
 impl RequestId {
@@ -52,7 +55,7 @@ impl fmt::Debug for RequestId {
 
 impl TraceParent {
     /// The start of a new trace that is not sampled.
-    pub(crate) fn random() -> Self {
+    pub fn random() -> Self {
         Self { request_id: RequestId::random(), span_id: random(|rng| rng.u64(..)).max(1), is_sampled: false }
     }
 
@@ -110,7 +113,7 @@ impl TraceParent {
 }
 
 /// Draws from a generator that only tracing uses, so that a simulation's seed does not affect ids, nor ids its choices.
-pub(crate) fn random<T>(draw: impl FnOnce(&mut fastrand::Rng) -> T) -> T {
+pub fn random<T>(draw: impl FnOnce(&mut fastrand::Rng) -> T) -> T {
     thread_local! {
         static RNG: RefCell<fastrand::Rng> = RefCell::new(fastrand::Rng::with_seed(RandomState::new().hash_one(0)));
     }

@@ -21,8 +21,8 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::auth::identity::{Identity, Subject};
 use crate::auth::serial;
-use crate::process::host::machine_name;
-use crate::telemetry::pem::Pem;
+use crate::host::machine_name;
+use crate::pem::Pem;
 use crate::tls::certificate::Facts;
 use crate::tls::{TlsFiles, TlsIdentity};
 

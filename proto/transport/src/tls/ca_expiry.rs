@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::certificate::Facts;
-use crate::telemetry::pem::Pem;
+use crate::pem::Pem;
 
 /// The remaining validity of the CA that has issued the chain in the PEM file `cert`, among those in the bundle `ca`. An
 /// expired CA may have been renewed under the same name, so the latest counts. `None` if a file is unreadable.

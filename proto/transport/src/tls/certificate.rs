@@ -9,8 +9,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::auth::keys::hex;
-use crate::auth::serial_of;
-use crate::telemetry::pem::Pem;
+use crate::auth::serial::serial_of;
+use crate::pem::Pem;
 
 /// Names beyond this number are not read.
 const NAMES_MAX: usize = 64;
@@ -30,7 +30,7 @@ pub struct Facts {
 
 impl Facts {
     /// Reads a DER certificate; linear in its length.
-    pub(crate) fn read(der: &[u8]) -> Result<Self, Error> {
+    pub fn read(der: &[u8]) -> Result<Self, Error> {
         let (_, certificate) = X509Certificate::from_der(der).map_err(|error| unreadable(&error))?;
         let names = certificate.subject_alternative_name().map_err(|error| unreadable(&error))?;
         let mut facts = Self { not_after_s: certificate.validity().not_after.timestamp(), ..Self::default() };

@@ -4,7 +4,7 @@ use annals_edn::Error;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::telemetry::pem::Pem;
+use crate::pem::Pem;
 
 const CONVERT: &str = "convert it to an unencrypted PKCS#8 PEM file";
 const SUPPORTED: &str = "use an ECDSA P-256 or P-384 key, an Ed25519 key, or an RSA key of 2048 to 4096 bits";

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use annals_edn::Error;
@@ -11,8 +12,7 @@ use rustls::version::TLS13;
 
 use super::certificate::Facts;
 use super::{OwnCertificate, digest, keep_reloading};
-use crate::telemetry::metrics::Counter;
-use crate::telemetry::pem::Pem;
+use crate::pem::Pem;
 
 /// A certificate chain and its key. Clones share them; [`WebTls::reload`] changes them for all.
 #[derive(Clone)]
@@ -22,7 +22,7 @@ struct Inner {
     cert: PathBuf,
     key: PathBuf,
     current: ArcSwap<Material>,
-    failed_reloads: Counter,
+    failed_reloads: AtomicU64,
 }
 
 /// The settings for one version of the files.
@@ -44,7 +44,7 @@ impl WebTls {
             &Pem::read("web.key", key)?,
         )?);
         let (cert, key) = (cert.to_owned(), key.to_owned());
-        Ok(Self(Arc::new(Inner { cert, key, current, failed_reloads: Counter::default() })))
+        Ok(Self(Arc::new(Inner { cert, key, current, failed_reloads: AtomicU64::default() })))
     }
 
     /// Reloads the files. Returns `false` if neither has changed. Existing connections keep their settings.
@@ -52,7 +52,7 @@ impl WebTls {
     /// # Errors
     /// As [`WebTls::load`]. The current settings remain in use.
     pub fn reload(&self) -> Result<bool, Error> {
-        self.try_reload().inspect_err(|_| self.0.failed_reloads.add(1))
+        self.try_reload().inspect_err(|_| _ = self.0.failed_reloads.fetch_add(1, Ordering::Relaxed))
     }
 
     fn try_reload(&self) -> Result<bool, Error> {
@@ -75,12 +75,13 @@ impl WebTls {
         self.0.current.load().facts.clone()
     }
 
-    pub(super) fn failed_reloads(&self) -> u64 {
-        self.0.failed_reloads.get()
+    /// The number of reloads that have failed.
+    pub fn failed_reloads(&self) -> u64 {
+        self.0.failed_reloads.load(Ordering::Relaxed)
     }
 
     /// The settings for a new connection.
-    pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
+    pub fn server_config(&self) -> Arc<ServerConfig> {
         self.0.current.load().config.clone()
     }
 }

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use annals_db::reads::{ReadSet, Recorder};
 use annals_db::{AttrId, Db, Incarnation, T};
 use annals_edn::{Code, Error};
-use annals_transport::Caller;
-use annals_transport::auth::TokenKey;
+use annals_server::Caller;
+use annals_server::auth::TokenKey;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::conflict::Cause;

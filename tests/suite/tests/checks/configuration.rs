@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use annals_edn::Error;
 use annals_suite::harness::files;
 use annals_transactor::config::RaftTimes;
-use annals_transport::process::settings;
-use annals_transport::process::settings::definitions::{DefaultValue, Table};
+use annals_transport::settings;
+use annals_transport::settings::definitions::{DefaultValue, Table};
 
 /// One kind of file.
 struct Kind {

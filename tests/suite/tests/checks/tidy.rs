@@ -29,7 +29,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-replica-native", &["annals-replica", "annals-client"]),
     ("annals-formats", &["annals-wire"]),
     ("annals-transport", &["annals-wire"]),
-    ("annals-transactions", &["annals-query", "annals-transport"]),
+    ("annals-server", &["annals-transport"]),
+    ("annals-transactions", &["annals-query", "annals-server"]),
     ("annals-peer", &["annals-store", "annals-transactions"]),
     ("annals-transactor", &["annals-store", "annals-transactions"]),
     ("annals-peer-server", &["annals-peer", "annals-results", "annals-formats"]),
@@ -52,6 +53,7 @@ const CORE_ABSENT: &[&str] = &["tokio", "tonic", "moka", "rand", "chrono", "time
 const CLIENT_ABSENT: &[&str] = &[
     "annals-db",
     "annals-query",
+    "annals-server",
     "annals-store",
     "openraft",
     "axum",

@@ -2,12 +2,11 @@
 
 use annals_edn::{Code, Error};
 use annals_peer_server::{Config, PeerServer};
+use annals_server::auth::CALLER_HEADER;
+use annals_server::server::{Backlog, Outcomes, outcomes};
+use annals_server::{Caller, Limits, Routes, Server};
 use annals_suite::harness::{Folder, eventually};
-use annals_transport::auth::CALLER_HEADER;
-use annals_transport::server::{Backlog, Outcomes, outcomes};
-use annals_transport::{
-    Authority, Caller, Identity, Limits, Role, Routes, Server, TlsIdentity, Transactions,
-};
+use annals_transport::{Authority, Identity, Role, TlsIdentity, Transactions};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::feed_service_server::{FeedService, FeedServiceServer};
 use annals_wire::v1::subscribe_response::Message as FeedMessage;

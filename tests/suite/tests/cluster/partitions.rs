@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use annals_client::{Client, Code, Outcome, Profile, StreamOptions, TxId};
 use annals_edn::Error;
 use annals_peer_server::{Config, PeerServer};
+use annals_server::{Limits, Routes, Server};
 use annals_suite::harness::{
     Folder, PATIENCE, Process, Signal, annals, free_addresses, http_get, metric, signal,
 };
-use annals_transport::{Authority, Channel, Identity, Limits, Routes, Server, TlsFiles, TlsIdentity};
+use annals_transport::{Authority, Channel, Identity, TlsFiles, TlsIdentity};
 use annals_wire::error::RETRY_AFTER_MS;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::transact_service_client::TransactServiceClient;

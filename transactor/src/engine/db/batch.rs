@@ -116,7 +116,7 @@ impl SegmentSink for JobSink<'_, '_> {
     }
 
     fn pace(&self) -> Pace {
-        Pace::new(annals_transport::process::runtime::give_way)
+        Pace::new(annals_transport::runtime::give_way)
     }
 }
 

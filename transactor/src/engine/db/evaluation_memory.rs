@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::process::memory::{RequestMemory, Reservation, limit};
+use annals_server::process::memory::{RequestMemory, Reservation, limit};
 
 /// A reservation of up to the memory limit divided by this does not queue, unless it finds no room.
 const SMALL_SHARE: u64 = 64;

@@ -4,8 +4,8 @@
 //! them, and still replay old entries as they were applied.
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::guard_policy;
-use annals_transport::auth::widening::{Transition, are_equivalent, without_wildcard};
+use annals_server::auth::guard_policy;
+use annals_server::auth::widening::{Transition, are_equivalent, without_wildcard};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 

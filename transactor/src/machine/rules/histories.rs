@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use annals_db::Incarnation;
-use annals_transport::auth::widening::ANY_DATABASE;
+use annals_server::auth::widening::ANY_DATABASE;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::NameHistory;
 use bytes::Bytes;

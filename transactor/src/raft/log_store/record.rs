@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use annals_transport::Operation;
+use annals_server::Operation;
 use bytes::Bytes;
 use raft_log::Callback;
 use raft_log::codeq::{Decode, Encode};

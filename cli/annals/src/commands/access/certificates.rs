@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
-use annals_transport::auth::serial_of;
-use annals_transport::telemetry::secrets::shown;
+use annals_transport::auth::serial::serial_of;
+use annals_transport::secrets::shown;
 use annals_transport::tls::certificate::{is_authority, read_file};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use annals_client::{Client, Code, Edn, Error, Read};
 use annals_edn::read_one;
-use annals_transport::auth::widening::{are_equivalent, covers, with_wildcard, without_wildcard};
-use annals_transport::auth::{any_subject, read_predicate};
+use annals_server::auth::widening::{are_equivalent, covers, with_wildcard, without_wildcard};
+use annals_server::auth::{any_subject, read_predicate};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 

@@ -4,8 +4,8 @@
 //! effect.
 
 use annals_client::{Client, Code, Error};
+use annals_server::auth::widening::are_equivalent;
 use annals_transport::auth::keys::generate;
-use annals_transport::auth::widening::are_equivalent;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 

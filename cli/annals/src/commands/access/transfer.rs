@@ -10,7 +10,7 @@ use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_edn::counted;
-use annals_transport::auth::widening::{RESTRICTIONS_VERSION, Transition, with_wildcard};
+use annals_server::auth::widening::{RESTRICTIONS_VERSION, Transition, with_wildcard};
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
 use rustix::fs::{FileType, Mode};

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use annals_edn::{Code, Error};
 use annals_transactor::config::Config;
 use annals_transactor::{MovedMember, pending_moves, relocate};
-use annals_transport::process::settings::Kind;
+use annals_transport::settings::Kind;
 use annals_transport::{Settings, machine_name};
 
 use crate::args::ProcessSettings;

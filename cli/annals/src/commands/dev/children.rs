@@ -10,8 +10,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::process::settings::{Kind, variable};
-use annals_transport::{CancellationToken, NonBlockingWriter};
+use annals_server::NonBlockingWriter;
+use annals_transport::CancellationToken;
+use annals_transport::settings::{Kind, variable};
 use futures_util::future::try_join_all;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};

@@ -6,7 +6,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
-use annals_transport::{NonBlockingWriter, TlsFiles};
+use annals_server::NonBlockingWriter;
+use annals_transport::TlsFiles;
 use tokio::net::TcpSocket;
 
 use super::layout::{CLUSTER, Layout};

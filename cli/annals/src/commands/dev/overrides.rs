@@ -9,8 +9,8 @@ use annals_edn::{Code, Error};
 use annals_store::MemoryConfig;
 use annals_transactor::config::MIN_MEMORY_BYTES;
 use annals_transport::Settings;
-use annals_transport::process::settings::{Kind, keys, nearest};
-use annals_transport::telemetry::secrets::shown;
+use annals_transport::secrets::shown;
+use annals_transport::settings::{Kind, keys, nearest};
 
 const MEMORY_LIMIT: &str = "memory.limit";
 const SERVERS: [(Kind, &str); 2] = [(Kind::Transactor, "transactor."), (Kind::PeerServer, "peer-server.")];

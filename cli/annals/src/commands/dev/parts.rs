@@ -3,13 +3,14 @@
 
 use annals_edn::Error;
 use annals_peer_server::PeerServer;
+use annals_server::AuditConfig;
+use annals_server::telemetry::traces::{self, LastSpans};
 use annals_store::cache::SharedCache;
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
 use annals_transactor::node::{Node, process};
-use annals_transport::process::settings::Kind;
-use annals_transport::telemetry::traces::{self, LastSpans};
-use annals_transport::{AuditConfig, TlsIdentity};
+use annals_transport::TlsIdentity;
+use annals_transport::settings::Kind;
 
 use super::layout::Layout;
 use super::overrides::Overrides;

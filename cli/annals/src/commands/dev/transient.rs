@@ -9,13 +9,14 @@ use std::path::Path;
 use annals_client::{Client, Profile};
 use annals_edn::{Code, Error};
 use annals_peer_server::PeerServer;
+use annals_server::NonBlockingWriter;
+use annals_server::telemetry::traces;
 use annals_store::cache::SharedCache;
 use annals_transactor::config::{Config as TransactorConfig, MIN_MEMORY_BYTES};
 use annals_transactor::node::process;
-use annals_transport::process::settings::Kind;
-use annals_transport::telemetry::secrets::shown;
-use annals_transport::telemetry::traces;
-use annals_transport::{NonBlockingWriter, Settings, TlsFiles, TlsIdentity};
+use annals_transport::secrets::shown;
+use annals_transport::settings::Kind;
+use annals_transport::{Settings, TlsFiles, TlsIdentity};
 use annals_wire::v1;
 use tempfile::TempDir;
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use annals_server::auth::Principal;
 use annals_transport::TlsIdentity;
-use annals_transport::auth::identity::Principal;
 use annals_transport::remaining_ca_validity;
 use annals_transport::tls::certificate::Facts;
 

@@ -8,7 +8,7 @@ use annals_edn::Error;
 use annals_peer_server::config::Web;
 use annals_transactor::{MovedMember, pending_moves};
 use annals_transport::machine_name;
-use annals_transport::process::settings::Kind;
+use annals_transport::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
 
 /// The maximum round-trip time, unless the configuration implies another.

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use annals_transport::Caller;
-use annals_transport::telemetry::metrics::Counter;
+use annals_server::Caller;
+use annals_server::telemetry::metrics::Counter;
 use annals_wire::v1;
 use bytes::Bytes;
 
@@ -154,8 +154,8 @@ impl Cursor {
 
 #[cfg(test)]
 mod tests {
-    use annals_transport::Principal;
-    use annals_transport::auth::routes;
+    use annals_server::Principal;
+    use annals_server::auth::routes;
 
     use super::*;
 

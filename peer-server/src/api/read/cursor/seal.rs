@@ -23,9 +23,9 @@
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};
-use annals_transport::Principal;
-use annals_transport::auth::{AccessControl, TokenKey};
-use annals_transport::fingerprints;
+use annals_server::Principal;
+use annals_server::auth::{AccessControl, TokenKey};
+use annals_server::fingerprints;
 use annals_wire::error::RECONNECT;
 
 use super::token::{LEAD_BYTES, Lead, ORDER, TOKEN_BYTES, Token, damaged};

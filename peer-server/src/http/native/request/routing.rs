@@ -2,7 +2,7 @@
 
 use annals_edn::Error;
 use annals_edn::suggest::nearest;
-use annals_transport::front_end::{Head, method_not_allowed, with_status};
+use annals_server::front_end::{Head, method_not_allowed, with_status};
 use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 

@@ -3,7 +3,7 @@
 use annals_edn::Edn;
 use annals_formats::json::Style;
 use annals_formats::{edn, json};
-use annals_transport::front_end::{Head, Response};
+use annals_server::front_end::{Head, Response};
 use annals_wire::Cell;
 
 use crate::Result;

@@ -2,8 +2,8 @@
 
 use annals_edn::{Edn, Error};
 use annals_formats::json::{self, Style};
+use annals_server::front_end::{public_details, status_of};
 use annals_transport::RequestId;
-use annals_transport::front_end::{public_details, status_of};
 use annals_wire::error::REQUEST_ID;
 use annals_wire::error_location::FIELD;
 

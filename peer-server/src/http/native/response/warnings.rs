@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use annals_edn::Edn;
-use annals_transport::front_end::Response;
+use annals_server::front_end::Response;
 use annals_wire::v1;
 use annals_wire::warning_as_error;
 use futures_util::StreamExt;

@@ -18,12 +18,13 @@ const REPORT_PERIOD: Duration = Duration::from_secs(60);
 /// The maximum number of remembered names. The least recently used one is forgotten.
 const MAX_NAMES: usize = 1_024;
 
-pub(crate) static NAMES: Names = Names::new(|host, port| Ok((host, port).to_socket_addrs()?.collect()));
+/// The addresses that this process remembers.
+pub static NAMES: Names = Names::new(|host, port| Ok((host, port).to_socket_addrs()?.collect()));
 
 type Outcome = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
 /// The names that have been looked up.
-pub(crate) struct Names {
+pub struct Names {
     /// Blocks.
     resolve: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
     entries: Mutex<BTreeMap<(String, u16), Entry>>,
@@ -71,7 +72,7 @@ impl Names {
     }
 
     /// Describes a name that has recently resolved slowly, or that has stopped resolving.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<String> {
         self.entries().iter().find_map(|((host, _), entry)| {
             if entry.latest.is_running() && entry.started.elapsed() > SLOW_LOOKUP {
                 return Some(format!("the lookup of {host} has not completed"));

@@ -29,7 +29,7 @@ pub(super) struct Opening<S> {
 }
 
 impl<S> Opening<S> {
-    pub(super) fn new(stream: S, address: Arc<Address>) -> Self {
+    pub fn new(stream: S, address: Arc<Address>) -> Self {
         Self { stream, address, established: false, refusal: None }
     }
 

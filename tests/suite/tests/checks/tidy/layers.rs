@@ -22,8 +22,9 @@ const LAYERS: &[(&str, &str)] = &[
     ("engine/live", "rows < answer < subject < evaluate < explain < registry"),
     (
         "proto/transport",
-        "crypto < context < auth < telemetry < process < audit < jwt < tls < client < front_end < server",
+        "crypto < host < context < auth < secrets < pem < settings < runtime < repoll < tls < client",
     ),
+    ("service/server", "auth < telemetry < process < audit < jwt < front_end < server"),
     (
         "transactor",
         "encoding < clock < machine < raft < config < engine < replica < intake < group < health < feed < \

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use annals_client::{Bearer, Client, Code};
+use annals_server::auth::widening::without_wildcard;
 use annals_suite::harness::Folder;
 use annals_transport::Role::{Admin, Node, Reader, Writer};
-use annals_transport::auth::widening::without_wildcard;
 use annals_transport::{Channel, Identity, Role, TlsFiles, TlsIdentity, Transactions};
 use annals_wire::error::decode_status;
 use annals_wire::v1::access_change::Change;
@@ -263,8 +263,8 @@ async fn every_operation_is_permitted_exactly_as_the_table_says() {
     assert!(wrong.is_empty(), "{} wrong outcomes:\n{}", wrong.len(), wrong.join("\n"));
     assert_eq!(listed, method_names().into_iter().collect(), "every operation needs a row");
     let between_nodes = |path: &str| {
-        annals_transport::auth::routes::find(path).is_some_and(|route| {
-            route.access == annals_transport::auth::routes::Access::Needs(annals_transport::Role::Node)
+        annals_server::auth::routes::find(path).is_some_and(|route| {
+            route.access == annals_server::auth::routes::Access::Needs(annals_transport::Role::Node)
         })
     };
     for method in listed.iter().filter(|method| !between_nodes(&format!("/{method}"))) {

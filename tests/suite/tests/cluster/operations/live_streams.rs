@@ -1,6 +1,6 @@
 //! Live streams at the edge of a peer server: credentials on a WebSocket, invalid messages, draining and the audit log.
 
-#[path = "../../../../../proto/transport/tests/transport/front_ends/websocket_client.rs"]
+#[path = "../../../../../service/server/tests/server/front_ends/websocket_client.rs"]
 #[allow(dead_code)]
 mod websocket_client;
 

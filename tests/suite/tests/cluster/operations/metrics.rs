@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Instant;
 
+use annals_server::telemetry::metrics::definitions::all;
 use annals_suite::harness::{PATIENCE, accept, eventually, files, http_get, memory_mib, metric, skip_test};
-use annals_transport::telemetry::metrics::definitions::all;
 use annals_wire::v1;
 use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;

@@ -1,6 +1,6 @@
 //! Transactions on behalf of principals: policies, scoped ids and filtered reports.
 
-use annals_transport::auth::RowPolicy;
+use annals_server::auth::RowPolicy;
 
 use super::*;
 use crate::engine::find_as;
