@@ -73,12 +73,24 @@ fn answers(folder: &Folder) -> Vec<(String, String)> {
 }
 
 /// A result that is taken row by row: from the first, or behind the place that `token` names.
-async fn texts(folder: &Folder, token: Vec<u8>) -> Results {
+async fn texts(folder: &Folder, token: Vec<u8>) -> Result<Results, annals_client::Error> {
     // A client of its own, which has seen nothing yet: a token belongs to the very same request.
     let options = v1::StreamOptions { chunk_bytes: 1, resume_token: token.into(), ..Default::default() };
     let read = Read { options, ..Read::default() };
     let query = "[:find ?text :where [_ :thing/string ?text]]";
-    folder.client().query("things", query, &[], &read).await.expect("the query")
+    folder.client().query("things", query, &[], &read).await
+}
+
+/// A token resumes its result, unless it is of order version 1.
+async fn assert_resumes(folder: &Folder, token: Vec<u8>) {
+    let has_first_order = token[1] == 1;
+    let rest = texts(folder, token).await;
+    if has_first_order {
+        return assert_eq!(rest.err().map(|error| error.code()), Some(annals_client::Code::CursorInvalid));
+    }
+    let whole: Vec<Row> = load::rows(texts(folder, Vec::new()).await.expect("the query")).await;
+    let rest = load::rows(rest.expect("the token is valid")).await;
+    assert!(!rest.is_empty() && rest.len() < whole.len() && whole.ends_with(&rest), "{rest:?} of {whole:?}");
 }
 
 /// Asserts that the member in `frozen`, however it ended, answers as it did then, and takes and keeps what is new.
@@ -92,9 +104,7 @@ async fn opens_whole(frozen: &Path) {
             assert_eq!(text, then, "{name} of {}", frozen.join(end).display());
         }
         let token = fs::read(frozen.join("answers/things.token")).expect("the token of then");
-        let (whole, rest) = (texts(&folder, Vec::new()).await, texts(&folder, token).await);
-        let (whole, rest): (Vec<Row>, Vec<Row>) = (load::rows(whole).await, load::rows(rest).await);
-        assert!(!rest.is_empty() && rest.len() < whole.len() && whole.ends_with(&rest), "the token leads on");
+        assert_resumes(&folder, token).await;
 
         if let Ok(key) = fs::read_to_string(frozen.join("answers/access-key")) {
             everywhere(&folder, &servers(&folder), &key, Some("indexed")).await;
@@ -199,7 +209,8 @@ async fn freeze(to: &Path) {
     };
     keep_answers(&folder, &to.join("answers"));
     fs::write(to.join("answers/access-key"), key).expect("the key can be kept");
-    let part = texts(&folder, Vec::new()).await.next_chunk().await.expect("the result begins");
+    let part =
+        texts(&folder, Vec::new()).await.expect("the query").next_chunk().await.expect("the result begins");
     let token = part.expect("there are rows").resume_token;
     fs::write(to.join("answers/things.token"), token).expect("the token can be kept");
     keep(dev, "killed");
