@@ -67,6 +67,28 @@ const FUNCTIONS: &str = r#"[
  {:db/ident :f/pay-by-lines
   :db/fn {:params [?from [?to ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2] [(dec ?x) ?net]]
           :tx [[:db/add ?from :account/balance ?a2] {:line/account ?to :line/amount ?net}]}}
+ {:db/ident :f/pay-constant-by-calls
+  :db/fn {:params [?from [?to ...]] :where [[?from :account/balance ?a] [(- ?a 30) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:f/add ?to 30]]}}
+ {:db/ident :f/pay-by-new-lines
+  :db/fn {:params [?from [?to ...] ?x] :new [?l] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:db/id ?l :line/account ?to :line/amount ?x}]}}
+ {:db/ident :f/pay-by-keys
+  :db/fn {:params [?from [?no ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:line/account {:account/no ?no} :line/amount ?x}]}}
+ {:db/ident :f/pay-total
+  :db/fn {:params [?from ?items]
+          :where [[(q [:find (sum ?x) . :with ?to :in [[?to ?x]]] ?items) ?total] [(identity ?items) [[?to ?x]]]
+                  [?from :account/balance ?a] [(- ?a ?total) ?a2] [?to :account/balance ?b] [(+ ?b ?x) ?b2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:db/add ?to :account/balance ?b2] {:line/account ?to :line/amount ?x}]}}
+ {:db/ident :f/pay-each
+  :db/fn {:params [?from ?all ?x]
+          :where [[(count ?all) ?n] [(* ?n ?x) ?total] [(identity ?all) [?to ...]]
+                  [?from :account/balance ?a] [(- ?a ?total) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:f/add ?to ?x]]}}
+ {:db/ident :f/number-ones
+  :db/fn {:params [?counter [?to ...]] :new [?l] :where [[?counter :account/balance ?n] [(+ ?n 1) ?next]]
+          :tx [[:db/add ?counter :account/balance ?next] {:db/id ?l :line/account ?to :line/amount 1}]}}
  {:db/ident :f/number-lines
   :db/fn {:params [?counter [?to ...] ?step] :where [[?counter :account/balance ?n] [(+ ?n ?step) ?next]]
           :tx [[:db/add ?counter :account/balance ?next] {:line/account ?to :line/amount ?next}]}}
@@ -251,6 +273,9 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/pay-by-lines 1 [2 2] 30]",
         "[:f/each-map [{:from 1 :to 2 :amount 30 :ref 1} {:from 1 :to 2 :amount 30 :ref 2}]]",
         "[:f/post-by-calls]",
+        "[:f/pay-constant-by-calls 1 [2 3]]",
+        "[:f/pay-by-new-lines 1 [2 3] 30]",
+        "[:f/pay-by-keys 1 [2 3] 30]",
         "[:f/add-by-keys [1 1]]",
     ] {
         assert_eq!(rejection(&db, forms).code().as_str(), "CALL_CONFLICT", "{forms}");
@@ -261,6 +286,10 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/number-lines 1 [2 3] 10]",
         "[:f/each-map [{:from 1 :to 2 :amount 30} {:from 3 :to 4 :amount 30}]]",
         "[:f/tag-by-lines]",
+        "[:f/pay-by-new-lines 1 [2] 30]",
+        "[:f/pay-total 1 [[2 1] [3 2]]]",
+        "[:f/pay-each 1 [2 3] 30]",
+        "[:f/number-ones 1 [2 3]]",
         "[:f/count-once 5]",
         "[:f/add-by-keys [1 2]]",
     ] {

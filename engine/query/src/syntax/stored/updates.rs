@@ -60,6 +60,10 @@ struct Derivation {
     distinguishing: Vec<Symbol>,
     /// a variable that the query can use for the position of a row, if the rows are the elements of a list
     position: Option<Symbol>,
+    /// its arguments that are numbers
+    numbers: Vec<Edn>,
+    /// whether it is a subquery that adds up or counts its rows
+    is_sum: bool,
     /// a superset of the attributes that it reads, in which `None` stands for all
     attributes: Vec<Option<Keyword>>,
 }
@@ -119,7 +123,15 @@ impl<'a> DataFlow<'a> {
             let mut distinguishing = exported_variables(clause);
             distinguishing.retain(|var| !inputs.contains(var));
             let attributes = attributes_in(clause, rules);
-            flow.derivations.push(Derivation { inputs, outputs, distinguishing, position: None, attributes });
+            flow.derivations.push(Derivation {
+                inputs,
+                outputs,
+                distinguishing,
+                position: None,
+                numbers: Vec::new(),
+                is_sum: false,
+                attributes,
+            });
         }
         flow
     }
@@ -155,6 +167,8 @@ impl<'a> DataFlow<'a> {
             outputs: variables_of(binding),
             distinguishing: if is_list_binding(binding) { variables_of(binding) } else { Vec::new() },
             position,
+            numbers: parts.iter().filter(|part| is_number(part)).cloned().collect(),
+            is_sum: parts.first().is_some_and(|name| is_symbol(name, "q")) && has_sum(call),
             attributes: attributes_in(&Edn::vector(vec![call.clone()]), rules.filter(|_| takes_rules)),
         });
     }
@@ -162,6 +176,7 @@ impl<'a> DataFlow<'a> {
     /// The updates of `forms`. Adds the variables that they need to `columns`, which starts with those of the template.
     pub(super) fn updates(&self, forms: &[Edn], columns: &mut Vec<Symbol>) -> Vec<TemplateUpdate> {
         let (template, mut updates, mut inputs) = (columns.clone(), Vec::new(), Vec::new());
+        let mut totals = Vec::new();
         for (at, form) in forms.iter().enumerate() {
             let (mut written, in_form) = (Vec::new(), variables_of(form));
             written_values(form, &mut written);
@@ -180,7 +195,13 @@ impl<'a> DataFlow<'a> {
                     let [holders, sources] = [holders, sources]
                         .map(|vars| vars.into_iter().map(|var| column_of(var, columns)).collect());
                     let given = self.given_operands(&operands, attribute.as_ref());
-                    let recipients = self.recipients(forms, &operands, &given);
+                    let recipients = match self.is_total(&operands) {
+                        true => {
+                            totals.push(updates.len());
+                            Vec::new()
+                        }
+                        false => self.recipients(forms, &template, &operands, &given),
+                    };
                     let recipients = recipients.iter().map(|var| column_of(var, columns)).collect();
                     inputs.push(given);
                     updates.push(TemplateUpdate {
@@ -203,7 +224,9 @@ impl<'a> DataFlow<'a> {
                 let shares_operand = inputs[*other].iter().any(|it| inputs[at].contains(it));
                 *other != at && (shares_attribute || shares_operand)
             };
-            update.counterparts = (0..inputs.len()).filter(is_counterpart).collect();
+            if !totals.contains(&at) {
+                update.counterparts = (0..inputs.len()).filter(is_counterpart).collect();
+            }
         }
         updates
     }
@@ -321,6 +344,17 @@ impl Operands<'_> {
             None => read,
         }
     }
+}
+
+fn is_number(form: &Edn) -> bool {
+    matches!(form.node, Node::Long(_) | Node::Double(_) | Node::BigInt(_) | Node::BigDec(_))
+}
+
+/// Whether `form` has an aggregate that grows with the number of rows.
+fn has_sum(form: &Edn) -> bool {
+    let values = form.as_map().unwrap_or_default().iter().map(|(_, value)| value);
+    let mut parts = form.as_seq().unwrap_or_default().iter().chain(values);
+    ["sum", "count", "count-distinct"].iter().any(|name| is_symbol(form, name)) || parts.any(has_sum)
 }
 
 /// Whether `form` calls a stored function.

@@ -1,21 +1,33 @@
 //! The entities that a template passes the operands of an update to.
 //!
 //! A debit that all rows compute alike looks like a counter. It is not one if each row gives the amount to another entity,
-//! whether in a nested call or in a plain fact.
+//! whether in a nested call or in a plain fact. A total over the rows already accounts for all of them.
 
 use annals_edn::{Edn, Keyword, Node, Symbol};
 
-use super::{DataFlow, Operands, is_nested_call, variables_of};
+use super::{DataFlow, Derivation, Operands, is_nested_call, variables_of};
+use crate::syntax::parse::variable;
 
-/// Whether a variable has one of the operands in question.
-type IsOperand<'a> = &'a dyn Fn(&Symbol) -> bool;
+/// Whether a variable or a constant has one of the operands in question.
+type IsOperand<'a> = &'a dyn Fn(&Edn) -> bool;
 
 impl DataFlow<'_> {
+    /// Whether `operands` include a sum over rows, or a function of a whole list whose elements are rows.
+    pub(super) fn is_total(&self, operands: &Operands<'_>) -> bool {
+        let is_list = |var: &Symbol| {
+            self.derivations.iter().any(|other| other.position.is_some() && other.inputs.contains(var))
+        };
+        self.derivations_of(operands).any(|derivation| {
+            derivation.is_sum || (derivation.position.is_none() && derivation.inputs.iter().any(is_list))
+        })
+    }
+
     /// The variables that tell apart the entities to which `forms` pass one of `given`, or a value computed from it.
-    /// `given` are the `operands` of an update other than its old value.
+    /// `given` are the `operands` of an update other than its old value, and `row` has the variables of the template.
     pub(super) fn recipients(
         &self,
         forms: &[Edn],
+        row: &[Symbol],
         operands: &Operands<'_>,
         given: &[&Symbol],
     ) -> Vec<Symbol> {
@@ -23,7 +35,11 @@ impl DataFlow<'_> {
         let is_state = |var: &&Symbol| {
             Some(var) == result || (!given.contains(var) && lookups.iter().any(|lookup| lookup.value == *var))
         };
-        let is_operand = |var: &Symbol| {
+        let mut amounts = Vec::from_iter(self.derivations_of(operands).flat_map(|it| &it.numbers));
+        // That is the step of a counter, and says nothing about another 1 in the template.
+        amounts.retain(|number| !matches!(number.node, Node::Long(-1..=1)));
+        let is_operand = |form: &Edn| {
+            let Some(var) = variable(form) else { return amounts.contains(&form) };
             let mut own = Operands::default();
             self.trace(var, &[], &mut own);
             // The rows of a counter do share its value, as the lines of an order share its number.
@@ -31,6 +47,10 @@ impl DataFlow<'_> {
         };
         let mut entities = Vec::new();
         forms.iter().for_each(|form| add_recipients(form, &is_operand, &mut entities));
+        // A variable of `:new` is not part of a row, and stands for another entity in each.
+        if entities.iter().any(|var| !row.contains(var) && self.param_of(var).is_none()) {
+            entities = row.to_vec();
+        }
         let mut found = Vec::new();
         for entity in &entities {
             let mut own = Operands::default();
@@ -40,51 +60,60 @@ impl DataFlow<'_> {
         found.extend(entities);
         found
     }
+
+    fn derivations_of(&self, operands: &Operands<'_>) -> impl Iterator<Item = &Derivation> {
+        self.derivations.iter().filter(|it| it.outputs.iter().any(|var| operands.visited.contains(&var)))
+    }
 }
 
 fn add_recipients(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Symbol>) {
-    let Some([operation, entity, rest @ ..]) = form.as_seq() else {
+    let Some([operation, arguments @ ..]) = form.as_seq() else {
         return add_of_maps(form, is_operand, found);
     };
-    if is_nested_call(form) {
-        let arguments = variables_of(form);
-        if arguments.iter().any(is_operand) {
-            found.extend(arguments);
-        }
-        return;
-    }
     let name = operation.as_keyword().map_or("", Keyword::as_str);
-    let writes = matches!(name, "db/add" | "db/cas" | "db.fn/cas" | "db/patch");
-    if writes && rest.iter().flat_map(variables_of).any(|var| is_operand(&var)) {
-        found.extend(variables_of(entity));
-    }
-}
-
-/// Without `:db/id`, all values of a map tell its entities apart.
-fn add_of_maps(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Symbol>) {
-    match &form.node {
-        Node::Vector(items) | Node::List(items) | Node::Set(items) => {
-            items.iter().for_each(|item| add_of_maps(item, is_operand, found));
-        }
-        Node::Map(entries) => {
-            let (mut id, mut values) = (None, Vec::new());
-            for (key, value) in entries {
-                if key.as_keyword().is_some_and(|key| key.as_str() == "db/id") {
-                    id = Some(variables_of(value));
-                } else if has_map(value) {
-                    add_of_maps(value, is_operand, found);
-                } else {
-                    values.extend(variables_of(value));
-                }
-            }
-            if values.iter().any(is_operand) {
-                found.extend(id.unwrap_or(values));
-            }
+    match (name, arguments) {
+        _ if is_nested_call(form) && has_operand(form, is_operand) => found.extend(variables_of(form)),
+        ("db/add" | "db/cas" | "db.fn/cas" | "db/patch", [entity, .., value])
+            if has_operand(value, is_operand) =>
+        {
+            found.extend(variables_of(entity));
         }
         _ => {}
     }
 }
 
-fn has_map(form: &Edn) -> bool {
-    form.as_map().is_some() || form.as_seq().unwrap_or_default().iter().any(has_map)
+/// Without `:db/id`, all values of a map tell its entities apart, except the entities that it describes in turn.
+fn add_of_maps(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Symbol>) {
+    let Some(entries) = form.as_map() else {
+        return form
+            .as_seq()
+            .unwrap_or_default()
+            .iter()
+            .for_each(|item| add_of_maps(item, is_operand, found));
+    };
+    let (mut id, mut values) = (None, Vec::new());
+    for (key, value) in entries {
+        if key.as_keyword().is_some_and(|key| key.as_str() == "db/id") {
+            id = Some(vec![value]);
+        } else if describes_entity(value) {
+            add_of_maps(value, is_operand, found);
+        } else {
+            values.push(value);
+        }
+    }
+    if values.iter().any(|value| has_operand(value, is_operand)) {
+        found.extend(id.unwrap_or(values).into_iter().flat_map(variables_of));
+    }
+}
+
+/// A map with one entry is only a reference.
+fn describes_entity(form: &Edn) -> bool {
+    form.as_map().is_some_and(|entries| entries.len() > 1)
+        || form.as_seq().unwrap_or_default().iter().any(describes_entity)
+}
+
+fn has_operand(form: &Edn, is_operand: IsOperand<'_>) -> bool {
+    let values = form.as_map().unwrap_or_default().iter().map(|(_, value)| value);
+    let mut parts = form.as_seq().unwrap_or_default().iter().chain(values);
+    is_operand(form) || parts.any(|part| has_operand(part, is_operand))
 }
