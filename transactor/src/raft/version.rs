@@ -40,6 +40,14 @@ impl RaftHandle {
                     return;
                 }
                 let version = match is_new() {
+                    // It would halt on the entry, and the entry would rule out a rollback.
+                    _ if self.all_support(OLDEST_SERVED_VERSION).await == Some(false) => {
+                        tracing::error!(
+                            "writes are impossible while a member runs a release before 0.3.0; upgrade or stop it"
+                        );
+                        sleep(SUPPORT_TIMEOUT).await;
+                        None
+                    }
                     true => self.version_of_new_cluster(deadline).await,
                     false => Some(OLDEST_SERVED_VERSION),
                 };
@@ -57,7 +65,7 @@ impl RaftHandle {
 
     /// `None` while the choice depends on a member that may still respond before `deadline`.
     async fn version_of_new_cluster(&self, deadline: Instant) -> Option<u32> {
-        match self.all_support_latest().await {
+        match self.all_support(CLUSTER_VERSION).await {
             Some(true) => Some(CLUSTER_VERSION),
             None if Instant::now() < deadline => None,
             Some(false) | None => {
@@ -70,16 +78,16 @@ impl RaftHandle {
         }
     }
 
-    /// Whether every member supports this release's cluster version; `None` if that depends on one that does not
+    /// Whether every member supports `version`; `None` if that depends on one that does not
     /// respond.
-    async fn all_support_latest(&self) -> Option<bool> {
+    async fn all_support(&self, version: u32) -> Option<bool> {
         if self.channels().is_none() {
             // The members run in this process.
             return Some(true);
         }
         let others = self.others();
         let (count, answers) = (others.len(), self.greet(others).await);
-        if answers.values().any(|answer| answer.supported_version < CLUSTER_VERSION) {
+        if answers.values().any(|answer| answer.supported_version < version) {
             return Some(false);
         }
         (answers.len() == count).then_some(true)
