@@ -240,15 +240,17 @@ impl Settings {
         let is_hidden = may_have_key(&message) || (is_secret(&key) && !is_name);
         let message = if is_hidden { "invalid value for this key" } else { &message };
         // The position of an element, or of a missing key, is that of the closest key around it.
-        let mut enclosing = (1..=cause.path.len()).rev().map(|depth| cause.path[..depth].join("."));
-        let position = enclosing.find_map(|key| self.position_of(&key));
+        let enclosing = (1..=cause.path.len()).rev().map(|depth| cause.path[..depth].join("."));
+        let overridden = enclosing.clone().filter(|key| self.overrides.contains_key(key));
+        let position = overridden.chain(enclosing).find_map(|key| self.position_of(&key));
+        let is_in_list = cause.path.iter().any(|name| name.parse::<usize>().is_ok());
         let message = match position.or_else(|| Some(self.path()?.display().to_string())) {
             Some(position) => format!("{position}: {message}"),
             None => message.to_owned(),
         };
         let error = Error::new(Code::Config, message).with("field", secrets::shown(&key));
         match &cause.kind {
-            Mismatch::MissingField(name) => {
+            Mismatch::MissingField(name) if !is_in_list => {
                 let key = [cause.path.as_slice(), &[name.to_string()]].concat().join(".");
                 error.hint(format!(
                     "set it in the file, in the variable {}, or with --set {key}=…",

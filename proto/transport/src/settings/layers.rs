@@ -1,15 +1,15 @@
 //! Merges the values of a file with those of variables and flags, and deserializes them.
 //!
 //! A variable or flag has no type of its own: `7` is a number for a numeric key, and a string for a string key. So it
-//! is offered to its key as a string, then as a TOML value, and then as a comma-separated list.
+//! is offered to its key as a string, then as a number or a TOML value, and then as a comma-separated list.
 
 use std::collections::BTreeMap;
 
 use figment::error::Kind;
 use figment::providers::Serialized;
+use figment::value::Value;
 use figment::{Error, Figment};
 use serde::de::DeserializeOwned;
-use toml::Value;
 
 /// The remaining interpretations of an override, and the error of its first one.
 struct Interpretations {
@@ -45,7 +45,9 @@ pub(super) fn extract<'a, T: DeserializeOwned>(
 impl Interpretations {
     fn of(key: &str, text: &str) -> Self {
         let text = text.trim();
-        let mut values = Vec::from_iter(text.parse::<Value>());
+        let mut values = Vec::from_iter(text.parse::<u64>().map(Value::from));
+        values.extend(text.parse::<toml::Value>().ok().and_then(|value| Value::serialize(value).ok()));
+        values.extend(text.parse::<f64>().map(Value::from));
         if !text.starts_with('[') {
             // A key pair contains a comma, so whitespace separates them.
             let is_separator = |c: char| if key.ends_with("pairs") { c.is_whitespace() } else { c == ',' };

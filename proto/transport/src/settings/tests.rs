@@ -64,7 +64,7 @@ fn flags_count_before_the_environment_and_that_before_the_file() {
 fn a_text_is_what_its_key_takes() {
     let variables = [
         ("ANNALS_CLUSTER_ID", "7"),
-        ("ANNALS_NODE_ID", "7"),
+        ("ANNALS_NODE_ID", "07"),
         ("ANNALS_JOIN", "a:1, b:2"),
         ("ANNALS_MEMBERS", "[{ id = 1, addr = 'a:1' }]"),
         ("ANNALS_TLS__CERT", "c.pem"),
@@ -98,6 +98,14 @@ fn mistakes_are_told_where_they_are() {
         (
             with(Settings::default(), &[("ANNALS_CLUSTER_ID", "a")], &[]),
             &["`node_id`", "variable ANNALS_NODE_ID"],
+        ),
+        (
+            with(
+                of_text(&format!("members = [{{id = 1, addr = 'a'}}]\n{TEXT}")),
+                &[("ANNALS_MEMBERS", "[{id = 1}]")],
+                &[],
+            ),
+            &["ANNALS_MEMBERS: missing field `addr`"],
         ),
         (with(of_text("a = = 1"), &[], &[]), &["t.toml", "line 1"]),
     ] {
