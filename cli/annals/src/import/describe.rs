@@ -60,8 +60,15 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
 /// What was detected, skipped or left as it is when the file was read, one line each.
 pub fn notes(file: &ImportFile) -> impl Iterator<Item = String> {
     let source = &file.source;
-    let encoding = (source.encoding_guessed)
-        .then(|| format!("detected the encoding {}; --encoding overrides it", source.encoding));
+    let encoding = source.encoding_guessed.then(|| {
+        // A wrong guess is obvious only in the text itself.
+        let records = (0..file.len()).map(|at| source.piece(at));
+        let mut words =
+            records.flat_map(|record| record.split(|c: char| c.is_ascii() && !c.is_alphanumeric()));
+        let sample = words.find(|word| !word.is_ascii()).map(|word| String::from_iter(word.chars().take(20)));
+        let sample = sample.map(|word| format!(", in which the file has {word:?}")).unwrap_or_default();
+        format!("detected the encoding {}{sample}; if that is wrong, use --encoding", source.encoding)
+    });
     let mut guarded = source.kept_guards();
     let guards = guarded.next().map(|first| {
         format!(
