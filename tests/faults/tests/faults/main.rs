@@ -41,8 +41,8 @@ fn a_server_without_threads_says_so() {
 fn the_tables_of_faults_name_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let text = include_str!("../../README.md");
-    let all =
-        ["proto", "tests/faults/tests", "tests/suite", "transactor"].map(|folder| files(root.join(folder)));
+    let all = ["service/server", "tests/faults/tests", "tests/suite", "transactor"]
+        .map(|folder| files(root.join(folder)));
     let sources =
         all.iter().flatten().filter(|path| path.extension().is_some_and(|extension| extension == "rs"));
     let code: String =
