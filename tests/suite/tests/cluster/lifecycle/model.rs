@@ -115,9 +115,10 @@ impl Model {
             return Err(Code::UniqueConflict);
         }
         let exists = |id: &String| facts.iter().any(|key| key.a == KEY && key.e.to_string() == *id);
-        match facts.iter().all(|fact| schema.on_delete(fact.a).is_none() || exists(&fact.v)) {
-            true => Ok(facts),
-            false => Err(Code::EntityAttr),
+        match facts.iter().find(|fact| schema.on_delete(fact.a).is_some() && !exists(&fact.v)) {
+            None => Ok(facts),
+            Some(dangling) if asserted.contains(dangling) => Err(Code::ReferenceNotFound),
+            Some(_) => Err(Code::EntityReferenced),
         }
     }
 

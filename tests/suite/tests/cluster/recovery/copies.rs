@@ -186,7 +186,7 @@ fn a_stopped_original_with_only_a_longer_log_is_protected() {
 }
 
 #[test]
-fn an_original_that_is_ahead_is_protected_before_the_upgrade_is_finalized() {
+fn an_original_that_is_ahead_is_protected_after_an_upgrade_from_version_1() {
     let original = Folder::empty();
     compatibility::copy(&compatibility::home().join("format-4/killed"), original.path())
         .expect("frozen data");
@@ -203,8 +203,6 @@ fn an_original_that_is_ahead_is_protected_before_the_upgrade_is_finalized() {
     copy_dev.kill();
     let copy_dev = start(&copy, &original, &[]);
     exercise(&copy, &copy_dev, &kept);
-    copy.fails("gc --claim", "needs cluster version 5");
-    assert!(!original.path().join("store/owners").exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -114,7 +114,7 @@ pub fn pass_tags(life: &mut Life<'_>) -> Option<()> {
         }
     }
     if !are_independent {
-        assert_eq!(life.reject(&admin, &forms), Code::DatomsConflict);
+        assert_eq!(life.reject(&admin, &forms), Code::CallConflict);
         return Some(());
     }
     assert_eq!(after.len(), before.len(), "the model conserves the tags");
