@@ -54,7 +54,7 @@ def test_every_alert_has_a_runbook_and_a_case() -> None:
 
 
 def test_the_alert_for_an_unfinalized_upgrade_has_the_latest_cluster_version() -> None:
-    sources = "".join(file.read_text() for file in (ROOT / "service/server/src").rglob("*.rs"))
+    sources = "".join(file.read_text() for file in (ROOT / "proto/transport/src").rglob("*.rs"))
     (version,) = re.findall(r"const CLUSTER_VERSION: u32 = (\d+);", sources)
     assert f"(annals_cluster_version) < {version}\n" in ALERTS.read_text()
 
