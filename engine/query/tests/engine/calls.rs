@@ -16,6 +16,7 @@ const SCHEMA: &str = r#"[
  {:db/ident :account/tags :db/valueType :db.type/string :db/cardinality :db.cardinality/many}
  {:db/ident :line/account :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
  {:db/ident :line/amount :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+ {:db/ident :account/payees :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
  {:db/ident :slot/room :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :slot/hour :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/index true}
  {:db/ident :slot/key :db/valueType :db.type/tuple :db/tupleAttrs [:slot/room :slot/hour]
@@ -86,6 +87,20 @@ const FUNCTIONS: &str = r#"[
           :where [[(count ?all) ?n] [(* ?n ?x) ?total] [(identity ?all) [?to ...]]
                   [?from :account/balance ?a] [(- ?a ?total) ?a2]]
           :tx [[:db/add ?from :account/balance ?a2] [:f/add ?to ?x]]}}
+ {:db/ident :f/pay-request
+  :db/fn {:params [?from ?request]
+          :where [[(get ?request :amount) ?x] [(get ?request :to) [?to ...]]
+                  [?from :account/balance ?a] [(- ?a ?x) ?a2] [?to :account/balance ?b] [(+ ?b ?x) ?b2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:db/add ?to :account/balance ?b2]]}}
+ {:db/ident :f/split
+  :db/fn {:params [?from ?all ?pot]
+          :where [[(count ?all) ?n] [(quot ?pot ?n) ?x] [(identity ?all) [?to ...]]
+                  [?from :account/balance ?a] [(- ?a ?x) ?a2] [?to :account/balance ?b] [(+ ?b ?x) ?b2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:db/add ?to :account/balance ?b2]]}}
+ {:db/ident :f/check-out
+  :db/fn {:params [?from ?no ?total [?item ...]] :where [[?from :account/balance ?a] [(- ?a ?total) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2]
+               {:account/no ?no :line/amount ?total :account/payees [{:account/no ?item}]}]}}
  {:db/ident :f/number-ones
   :db/fn {:params [?counter [?to ...]] :new [?l] :where [[?counter :account/balance ?n] [(+ ?n 1) ?next]]
           :tx [[:db/add ?counter :account/balance ?next] {:db/id ?l :line/account ?to :line/amount 1}]}}
@@ -273,6 +288,8 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/pay-by-lines 1 [2 2] 30]",
         "[:f/each-map [{:from 1 :to 2 :amount 30 :ref 1} {:from 1 :to 2 :amount 30 :ref 2}]]",
         "[:f/post-by-calls]",
+        "[:f/pay-request 1 {:amount 30 :to [2 3]}]",
+        "[:f/split 1 [2 3] 60]",
         "[:f/pay-constant-by-calls 1 [2 3]]",
         "[:f/pay-by-new-lines 1 [2 3] 30]",
         "[:f/pay-by-keys 1 [2 3] 30]",
@@ -286,6 +303,7 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/number-lines 1 [2 3] 10]",
         "[:f/each-map [{:from 1 :to 2 :amount 30} {:from 3 :to 4 :amount 30}]]",
         "[:f/tag-by-lines]",
+        "[:f/check-out 1 7 30 [2 3]]",
         "[:f/pay-by-new-lines 1 [2] 30]",
         "[:f/pay-total 1 [[2 1] [3 2]]]",
         "[:f/pay-each 1 [2 3] 30]",

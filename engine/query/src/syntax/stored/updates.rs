@@ -195,13 +195,13 @@ impl<'a> DataFlow<'a> {
                     let [holders, sources] = [holders, sources]
                         .map(|vars| vars.into_iter().map(|var| column_of(var, columns)).collect());
                     let given = self.given_operands(&operands, attribute.as_ref());
-                    let recipients = match self.is_total(&operands) {
-                        true => {
-                            totals.push(updates.len());
-                            Vec::new()
-                        }
-                        false => self.recipients(forms, &template, &operands, &given),
-                    };
+                    let mut amounts = given.clone();
+                    if self.is_total(&operands) {
+                        totals.push(updates.len());
+                        amounts = self.direct_operands(&operands, attribute.as_ref());
+                    }
+                    let recipients =
+                        self.recipients(forms, &template, &operands, attribute.as_ref(), &amounts);
                     let recipients = recipients.iter().map(|var| column_of(var, columns)).collect();
                     inputs.push(given);
                     updates.push(TemplateUpdate {

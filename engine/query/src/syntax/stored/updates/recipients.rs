@@ -1,7 +1,8 @@
 //! The entities that a template passes the operands of an update to.
 //!
 //! A debit that all rows compute alike looks like a counter. It is not one if each row gives the amount to another entity,
-//! whether in a nested call or in a plain fact. A total over the rows already accounts for all of them.
+//! whether in a nested call or in a plain fact. A total over the rows accounts for all of them, so the values that it is
+//! computed from do not count as its amount.
 
 use annals_edn::{Edn, Keyword, Node, Symbol};
 
@@ -22,19 +23,37 @@ impl DataFlow<'_> {
         })
     }
 
+    /// The variables that are combined with the old value of `attribute`, without what they are computed from.
+    pub(super) fn direct_operands(
+        &self,
+        operands: &Operands<'_>,
+        attribute: Option<&Keyword>,
+    ) -> Vec<&Symbol> {
+        let is_state = |var: &Symbol| self.depends_on_state(var, operands, attribute);
+        let steps = self.derivations_of(operands).filter(|step| step.outputs.iter().any(is_state));
+        steps.flat_map(|step| &step.inputs).filter(|input| !is_state(input)).collect()
+    }
+
+    /// Whether `var` is computed from the old or the new value of the update of `attribute` that has `operands`.
+    fn depends_on_state(&self, var: &Symbol, operands: &Operands<'_>, attribute: Option<&Keyword>) -> bool {
+        let old = operands.lookups.iter().filter(|it| it.attribute.is_none() || it.attribute == attribute);
+        let mut states = old.map(|lookup| lookup.value).chain(operands.visited.first().copied());
+        let mut own = Operands::default();
+        self.trace(var, &[], &mut own);
+        states.any(|state| own.visited.contains(&state))
+    }
+
     /// The variables that tell apart the entities to which `forms` pass one of `given`, or a value computed from it.
-    /// `given` are the `operands` of an update other than its old value, and `row` has the variables of the template.
+    /// `given` are the `operands` of an update of `attribute` other than its old value. `row` has the variables of the
+    /// template.
     pub(super) fn recipients(
         &self,
         forms: &[Edn],
         row: &[Symbol],
         operands: &Operands<'_>,
+        attribute: Option<&Keyword>,
         given: &[&Symbol],
     ) -> Vec<Symbol> {
-        let (result, lookups) = (operands.visited.first(), &operands.lookups);
-        let is_state = |var: &&Symbol| {
-            Some(var) == result || (!given.contains(var) && lookups.iter().any(|lookup| lookup.value == *var))
-        };
         let mut amounts = Vec::from_iter(self.derivations_of(operands).flat_map(|it| &it.numbers));
         // That is the step of a counter, and says nothing about another 1 in the template.
         amounts.retain(|number| !matches!(number.node, Node::Long(-1..=1)));
@@ -43,7 +62,8 @@ impl DataFlow<'_> {
             let mut own = Operands::default();
             self.trace(var, &[], &mut own);
             // The rows of a counter do share its value, as the lines of an order share its number.
-            own.visited.iter().any(|it| given.contains(it)) && !own.visited.iter().any(is_state)
+            own.visited.iter().any(|it| given.contains(it))
+                && !self.depends_on_state(var, operands, attribute)
         };
         let mut entities = Vec::new();
         forms.iter().for_each(|form| add_recipients(form, &is_operand, &mut entities));
@@ -106,10 +126,10 @@ fn add_of_maps(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Symbol>) {
     }
 }
 
-/// A map with one entry is only a reference.
+/// A single map with one entry is only a reference.
 fn describes_entity(form: &Edn) -> bool {
     form.as_map().is_some_and(|entries| entries.len() > 1)
-        || form.as_seq().unwrap_or_default().iter().any(describes_entity)
+        || form.as_seq().unwrap_or_default().iter().any(|item| item.as_map().is_some())
 }
 
 fn has_operand(form: &Edn, is_operand: IsOperand<'_>) -> bool {
