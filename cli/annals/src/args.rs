@@ -10,7 +10,6 @@ mod backup;
 mod certs;
 mod cluster;
 mod db;
-mod files;
 mod formats;
 pub mod help;
 mod history;
@@ -31,6 +30,7 @@ pub use access::{
     RevocationCommand, RightsArguments,
 };
 pub use activity::{Grouping, LogLevelArguments, StatsOrder, TopArguments};
+pub use annals_operations::options::{ExportArguments, ExportFormat, FileFormat, ImportArguments, Language};
 #[cfg(feature = "dev")]
 pub use backup::{
     BackupArguments, BackupCommand, CloneArguments, FollowArguments, ForkArguments, PublishArguments,
@@ -39,11 +39,10 @@ pub use backup::{
 pub use certs::{CertCommand, CertDirectory, CertValidity, ClientRole};
 pub use cluster::ClusterCommand;
 pub use db::{DbCommand, Flexibility, UsageArguments, UsageOrder};
-pub use files::{ExportArguments, FileFormat, ImportArguments};
-pub use formats::{ExportFormat, QueryFormat};
+pub use formats::QueryFormat;
 pub use history::{DiffArguments, HistoryFormat, LogArguments, RevertArguments};
 pub use repl::ReplArguments;
-pub use schema::{Language, SchemaArguments, SchemaCommand};
+pub use schema::{SchemaArguments, SchemaCommand};
 #[cfg(feature = "dev")]
 pub use servers::{
     ConfigArguments, ConfigCommand, ConfigKind, DEV_LISTEN, DatahikeArguments, DevArguments,

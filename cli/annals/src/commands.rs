@@ -53,6 +53,8 @@ use std::time::Duration;
 
 use annals_client::{Client, Profile, Read, With};
 use annals_edn::{Code, Error, Kind};
+use annals_operations::failure::Failure;
+use annals_operations::target::{INDEX_WAIT, is_standalone};
 use annals_server::process::ended;
 use annals_server::telemetry::writer::LastLines;
 use annals_transport::runtime::need_threads;
@@ -60,11 +62,8 @@ use annals_wire::v1;
 use tokio::runtime::Builder;
 
 use crate::args::{Arguments, Command, LogFormat, PageArguments, ViewArguments};
-use crate::failure::Failure;
 use crate::output::note;
 
-/// How long a command waits before it exits for an index job that its transactions have started.
-const INDEX_WAIT: Duration = Duration::from_secs(600);
 /// How long to wait for the transactors before falling back to the peer servers. It is longer than an election.
 const TRANSACTOR_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits for the latest t. Every read is delayed by this much while the transactors are unavailable.
@@ -201,11 +200,6 @@ fn writes_to_store(arguments: &Arguments) -> bool {
     ) && is_standalone(&target_options(arguments))
 }
 
-/// Whether the result of [`target_options`] selects only stores.
-fn is_standalone(target: &[(&str, String)]) -> bool {
-    !target.is_empty() && target.iter().all(|(option, _)| *option == "--store")
-}
-
 /// Whether the command runs until it is stopped.
 fn serves(command: &Command) -> bool {
     match command {
@@ -294,7 +288,7 @@ async fn read(
 ) -> Result<Read, Failure> {
     let mut with = With::new();
     for file in &view.with {
-        with = transact::input::Input::open(file)?.texts()?.into_iter().fold(with, With::and);
+        with = annals_operations::forms::Input::open(file)?.texts()?.into_iter().fold(with, With::and);
     }
     catch_up(client, database).await;
     Ok(Read {

@@ -3,9 +3,8 @@
 
 use annals_edn::{Edn, Error, instant, read_one};
 use annals_files::spelling::{DayOrder, Decimal, instant as date, number, uuid};
-
-use crate::failure::Failure;
-use crate::output::shell::word;
+use annals_operations::failure::Failure;
+use annals_operations::shell::word;
 
 /// Validates the `--arg` values in order.
 ///

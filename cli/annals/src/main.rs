@@ -1,19 +1,13 @@
 //! The `annals` command: parses the arguments, runs a subcommand and reports its error.
 
 mod args;
-#[cfg(feature = "dev")]
-mod backup;
 mod commands;
-mod export;
 mod failure;
-mod history;
-mod import;
 mod inputs;
 mod interrupt;
 mod output;
 mod passwords;
 mod point;
-mod schema;
 
 use std::process::ExitCode;
 
@@ -34,9 +28,10 @@ fn main() -> ExitCode {
         // This prints the help and exits.
         Arguments::parse_from(["annals", "peer-server", "--help"]);
     }
+    annals_operations::report::install(&output::reporter::Terminal);
     match commands::run(arguments) {
         Ok(code) => code,
-        Err(failure) => failure.report(),
+        Err(failure) => failure::report(&failure),
     }
 }
 

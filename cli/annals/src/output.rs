@@ -1,5 +1,4 @@
-//! Prints results. EDN, JSON, NDJSON and CSV are streamed as rows arrive; a table is buffered to compute column widths,
-//! and [`parquet`] is spooled to find the column types.
+//! Prints results. EDN, JSON, NDJSON and CSV are streamed as rows arrive; a table is buffered to compute column widths.
 //!
 //! Commands write to standard output through [`stdout()`], [`print()`], [`line()`] or a [`Printer`]. These [`escape`]
 //! control characters. Unlike the standard macros, which panic, they return write errors, and a closed pipe ends the
@@ -8,13 +7,12 @@
 pub mod changes;
 pub mod csv;
 pub mod escape;
+pub mod history;
 pub mod json;
 pub mod layout;
-#[cfg_attr(not(feature = "parquet"), path = "output/without_parquet.rs")]
-pub mod parquet;
 pub mod progress;
+pub mod reporter;
 mod sequence;
-pub mod shell;
 pub mod steps;
 pub mod table;
 

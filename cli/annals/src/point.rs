@@ -1,8 +1,9 @@
 //! Parses points in time and durations from the command line.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use annals_edn::{Node, read_one};
+use annals_operations::clock::now_ms;
 use annals_wire::v1::TimePoint;
 use annals_wire::v1::time_point::Point;
 
@@ -61,11 +62,6 @@ pub fn expiry(text: &str) -> Result<i64, String> {
         ms if ms > LATEST_MS => Err("must be before the year 10000".to_owned()),
         ms => Ok(ms),
     }
-}
-
-/// The current time, in milliseconds since 1970.
-pub fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use annals_edn::{Keyword, is_name};
-use clap::{Args, Subcommand, ValueEnum};
+use annals_operations::options::Language;
+use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub enum SchemaCommand {
@@ -54,12 +55,6 @@ pub struct SchemaArguments {
     /// Allow :db/noHistory on existing attributes, which discards their history
     #[arg(long)]
     pub drop_history: bool,
-}
-
-#[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
-pub enum Language {
-    Typescript,
-    Python,
 }
 
 fn ident(text: &str) -> Result<Keyword, String> {

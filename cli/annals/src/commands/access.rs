@@ -5,24 +5,20 @@ mod explain;
 mod grants;
 mod keys;
 mod listing;
-mod transfer;
 
 use std::process::ExitCode;
 
 use annals_client::{Client, Code, Error};
-use annals_server::auth::check_change;
-use annals_server::auth::widening::{RESTRICTIONS_VERSION, Transition};
+use annals_operations::access::{check_lifts, import_lifting, to_json, validate};
+use annals_operations::failure::Failure;
 use annals_transport::auth::keys::random_secret;
 use annals_transport::settings::nearest;
-use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
+use rustix::fs::{FileType, Mode};
 
 use crate::args::{AccessCommand, GrantCommand, KeyCommand, RevocationCommand};
 use crate::commands::Outcome;
-use crate::output::note;
-
-#[cfg(feature = "dev")]
-pub use transfer::{BATCH_BYTES, import_text, is_empty, save, to_json};
+use crate::output::{line, note};
 
 pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
     match command {
@@ -47,8 +43,8 @@ pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
         },
         AccessCommand::Whoami { format } => explain::whoami(client, format).await?,
         AccessCommand::Check(arguments) => explain::check(client, arguments).await?,
-        AccessCommand::Export => transfer::export(client).await?,
-        AccessCommand::Import { file, lift } => transfer::import_lifting(client, &file, lift).await?,
+        AccessCommand::Export => export(client).await?,
+        AccessCommand::Import { file, lift } => import_lifting(client, &file, lift).await?,
         AccessCommand::RotateTokenSecret => {
             update(client, vec![Change::TokenSecret(random_secret().to_vec().into())]).await?;
             note("replaced the secret; earlier resume tokens are no longer valid");
@@ -75,18 +71,6 @@ async fn update_lifting(client: &Client, changes: Vec<Change>, lift: &[String]) 
     Ok(response.changed.into_iter().filter(|changed| *changed).count())
 }
 
-/// Checks what the leader checks, as long as it may be of a release that does not.
-fn check_lifts(current: &v1::AccessRules, changes: &[Change], lift: &[String]) -> Result<(), Error> {
-    if current.cluster_version >= RESTRICTIONS_VERSION {
-        return Ok(());
-    }
-    Transition::new(&current.grants, changes).check(lift, current.cluster_version)
-}
-
-fn validate(change: &Change) -> Result<(), Error> {
-    check_change(&v1::AccessChange { change: Some(change.clone()) })
-}
-
 /// The error for a `kind` of entry, "key" or "grant", that is not among `known`.
 fn not_found<'a>(kind: &str, name: &str, known: impl Iterator<Item = &'a str>) -> Error {
     let hint = match nearest(name, known) {
@@ -97,4 +81,14 @@ fn not_found<'a>(kind: &str, name: &str, known: impl Iterator<Item = &'a str>) -
     let shown =
         if name.starts_with("annals_") { "this name".to_owned() } else { format!("the name {name:?}") };
     Error::new(Code::AccessNotFound, format!("no {kind} has {shown}")).hint(hint)
+}
+
+async fn export(client: &Client) -> Result<(), Failure> {
+    let text = to_json(client.list_access().await?);
+    // The shell creates the file of a redirection according to the umask. Only its owner can change that.
+    let stdout = std::io::stdout();
+    if rustix::fs::fstat(&stdout).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file()) {
+        let _ = rustix::fs::fchmod(&stdout, Mode::RUSR | Mode::WUSR);
+    }
+    Ok(line(text)?)
 }

@@ -8,6 +8,14 @@ use std::sync::{Mutex, PoisonError};
 
 use annals_client::{Code, Error};
 use annals_edn::counted;
+use annals_operations::backup::cluster::Cluster;
+use annals_operations::backup::copy::{Copied, is_empty_or_deleted};
+use annals_operations::backup::manifest::{DatabaseState, Manifest};
+use annals_operations::backup::progress::{Event, Reporter};
+use annals_operations::backup::source::Source;
+use annals_operations::backup::{blocking, history, location, prune, restore, served, standalone};
+use annals_operations::failure::Failure;
+use annals_operations::report::Progress;
 use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -15,15 +23,8 @@ use indicatif::HumanBytes;
 
 use super::connect;
 use crate::args::{BackupArguments, BackupCommand, ForkArguments};
-use crate::backup::cluster::Cluster;
-use crate::backup::copy::{Copied, is_empty_or_deleted};
-use crate::backup::manifest::{DatabaseState, Manifest};
-use crate::backup::progress::{Event, Reporter};
-use crate::backup::source::Source;
-use crate::backup::{blocking, history, location, prune, restore, served, standalone};
 use crate::commands::Outcome;
-use crate::failure::Failure;
-use crate::output::progress::{Progress, around};
+use crate::output::progress::around;
 use crate::output::{line, note};
 
 pub use restoring::restore;

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::{Code, Error};
+use annals_operations::backup::follow::{ContinuousBackup, is_transient};
+use annals_operations::backup::source::Source;
+use annals_operations::backup::{blocking, location};
 use annals_store::Location;
 
 use super::backup::{CLUSTER, open_source, print_copied, reporter, warn_of_cluster_store};
 use crate::args::{CloneArguments, FollowArguments, StoreCommand};
-use crate::backup::follow::{ContinuousBackup, is_transient};
-use crate::backup::source::Source;
-use crate::backup::{blocking, location};
 use crate::commands::Outcome;
 use crate::output::{line, note};
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use annals_client::{Client, Code, Error};
 use annals_edn::counted;
+use annals_operations::report::Progress;
 use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -16,7 +17,6 @@ use comfy_table::presets::NOTHING;
 use super::status::{as_json, role};
 use crate::args::{ClusterCommand, StatusFormat};
 use crate::commands::Outcome;
-use crate::output::progress::Progress;
 use crate::output::{line, note};
 
 /// The delay between attempts while another membership change is in progress.
@@ -104,7 +104,7 @@ fn missing_majority(status: &v1::StatusResponse) -> Option<String> {
 }
 
 /// Removes the highest id first, so that an interruption leaves no gaps in the ids.
-async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failure> {
+async fn shrink(client: &Client, last: u64) -> Result<(), annals_operations::failure::Failure> {
     let members = client.status_with(v1::StatusDetail::NoDatabases).await?.members;
     let numbers: BTreeSet<u64> = members.iter().filter_map(|member| member.id.parse().ok()).collect();
     let leaving: Vec<u64> = numbers.into_iter().rev().take_while(|number| *number > last).collect();
@@ -126,7 +126,7 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
     Ok(())
 }
 
-async fn status(client: &Client, format: StatusFormat) -> Result<(), crate::failure::Failure> {
+async fn status(client: &Client, format: StatusFormat) -> Result<(), annals_operations::failure::Failure> {
     match format {
         StatusFormat::Json => line(as_json(&client.status().await?))?,
         StatusFormat::Text => line(as_text(&client.status_with(v1::StatusDetail::NoDatabases).await?))?,

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 
 use annals_client::{Client, Edn, Results};
 use annals_edn::Node;
+use annals_operations::failure::Failure;
 use annals_wire::v1::{DatomsMode, IndexKind};
 
 use crate::args::{DatomsArguments, IndexName};
 use crate::commands::{Outcome, read};
-use crate::failure::Failure;
 use crate::output::stdout;
 
 pub async fn run(client: &Client, arguments: &DatomsArguments) -> Outcome {

@@ -16,12 +16,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_operations::failure::Failure;
 use annals_server::NonBlockingWriter;
 use annals_server::process::Signals;
 
 use crate::args::DevArguments;
 use crate::commands::{Outcome, internal};
-use crate::failure::Failure;
 use layout::Layout;
 use overrides::Overrides;
 use web::Web;

@@ -9,17 +9,17 @@ use std::rc::Rc;
 
 use annals_client::{Client, Read};
 use annals_edn::{Code, Error};
+use annals_operations::export::reader::Reader;
+use annals_operations::export::references::is_transaction;
+use annals_operations::history::hidden::check_visible;
+use annals_operations::history::log::{Datom, Log, TX_BASE, at, first_t, latest_t, t_of};
+use annals_operations::history::names::Names;
 use annals_wire::v1::time_point::Point;
 use annals_wire::v1::{StreamOptions, TimePoint};
 
 use crate::args::{DiffArguments, HistoryFormat};
 use crate::commands::{Outcome, catch_up};
-use crate::export::reader::Reader;
-use crate::export::references::is_transaction;
-use crate::history::hidden::check_visible;
-use crate::history::log::{Datom, Log, TX_BASE, at, first_t, latest_t, t_of};
-use crate::history::names::Names;
-use crate::history::print::{Change, print_changes};
+use crate::output::history::{Change, print_changes};
 use crate::output::note;
 
 pub async fn run(client: &Client, arguments: &DiffArguments) -> Outcome {

@@ -2,6 +2,7 @@
 
 use annals_client::{Client, Profile};
 use annals_edn::{Code, Error};
+use annals_operations::backup::{blocking, location};
 use annals_peer::Peer;
 use annals_peer_server::server::in_process;
 use annals_store::Location;
@@ -11,7 +12,6 @@ use annalsdb::Config;
 
 use super::backup::CLUSTER;
 use crate::args::{Arguments, Command, DbCommand, StoreCommand};
-use crate::backup::{blocking, location};
 
 /// The client of `--store`, if the command uses one. With `--profile`, it is also a peer of that cluster.
 pub async fn client(arguments: &Arguments) -> Result<Option<Client>, Error> {

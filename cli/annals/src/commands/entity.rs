@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 
 use annals_client::{Client, Edn};
+use annals_operations::failure::Failure;
+use annals_operations::formats::to_json;
 
 use crate::args::{EntityArguments, PullFormat};
 use crate::commands::{Outcome, read};
-use crate::failure::Failure;
 use crate::inputs;
-use crate::output::{json, line};
+use crate::output::line;
 
 pub async fn run(client: &Client, arguments: &EntityArguments) -> Outcome {
     let read = read(client, &arguments.database, &arguments.view, None).await?;
@@ -24,6 +25,6 @@ pub async fn run(client: &Client, arguments: &EntityArguments) -> Outcome {
 pub fn print(value: &Edn, format: PullFormat) -> std::io::Result<()> {
     match format {
         PullFormat::Edn => line(value),
-        PullFormat::Json => line(json::to_json(value)),
+        PullFormat::Json => line(to_json(value)),
     }
 }

@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 
 use annals_client::{Client, Subject};
+use annals_operations::failure::Failure;
+use annals_operations::formats::to_json;
 
 use crate::args::{ExplainArguments, ExplainFormat};
 use crate::commands::query::inputs_of;
 use crate::commands::{Outcome, read};
-use crate::failure::Failure;
-use crate::output::{json, line, print};
+use crate::output::{line, print};
 
 pub async fn run(client: &Client, arguments: &ExplainArguments) -> Outcome {
     let request = &arguments.request;
@@ -26,7 +27,7 @@ pub async fn run(client: &Client, arguments: &ExplainArguments) -> Outcome {
     match arguments.format {
         ExplainFormat::Text => print(&explained.text)?,
         ExplainFormat::Edn => line(&explained.data)?,
-        ExplainFormat::Json => line(json::to_json(&explained.data))?,
+        ExplainFormat::Json => line(to_json(&explained.data))?,
     }
     Ok(ExitCode::SUCCESS)
 }

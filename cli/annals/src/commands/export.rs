@@ -9,23 +9,25 @@ use annals_client::{Client, Edn, Read, With};
 use annals_edn::counted;
 use annals_edn::{Error, Keyword};
 use annals_files::{Attribute, Type};
+use annals_operations::export::draft::Draft;
+use annals_operations::export::entities::{Entities, Entity};
+use annals_operations::export::idents::{Idents, Resolved, Scope};
+use annals_operations::export::omissions::{Omission, Omissions};
+use annals_operations::export::reader::Reader;
+use annals_operations::export::references::{References, is_system, is_users};
+use annals_operations::export::snapshot::Snapshot;
+use annals_operations::export::write::Writer;
+use annals_operations::export::{format, history, schema};
+use annals_operations::failure::Failure;
+use annals_operations::formats::parquet;
+use annals_operations::policy::has_policy;
+use annals_operations::report::Progress;
 
 use crate::args::{ExportArguments, FileFormat};
 use crate::commands::Outcome;
-use crate::export::draft::Draft;
-use crate::export::entities::{Entities, Entity};
-use crate::export::idents::{Idents, Resolved, Scope};
-use crate::export::omissions::{Omission, Omissions};
-use crate::export::reader::Reader;
-use crate::export::references::{References, is_system, is_users};
-use crate::export::snapshot::Snapshot;
-use crate::export::write::Writer;
-use crate::export::{format, history, schema};
-use crate::failure::Failure;
 use crate::interrupt::on_interrupt;
 use crate::output::escape::Escaping;
-use crate::output::progress::Progress;
-use crate::output::{note, parquet};
+use crate::output::note;
 
 /// How long to wait for the peer to catch up with the acknowledged transactions.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,7 +71,7 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     }
     drop(bar);
     warnings.into_iter().for_each(note);
-    if super::import::has_policy(client, &arguments.database).await {
+    if has_policy(client, &arguments.database).await {
         note(POLICY_WARNING);
     }
     if !is_output {
@@ -82,7 +84,7 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
 /// Exports the transactions up to `t`.
 async fn export_history(mut reader: Reader<'_>, arguments: &ExportArguments, t: u64) -> Outcome {
     reader.read.options.timeout_ms = HISTORY_TIMEOUT_MS;
-    let has_policy = super::import::has_policy(reader.client, reader.database).await;
+    let has_policy = has_policy(reader.client, reader.database).await;
     let (out, draft) = open(arguments, false)?;
     let is_output = arguments.file == Path::new("-");
     let bar = (!is_output).then(|| Progress::start(Some(2 * t), "{wide_bar} {percent}%", String::new()));

@@ -4,12 +4,13 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use annals_client::{Client, Edn, Walk};
+use annals_operations::failure::Failure;
+use annals_operations::formats::to_json;
 use annals_wire::v1::{DatomsMode, IndexKind};
 
 use crate::args::{IndexPullArguments, IndexRangeArguments, PullFormat, WalkedIndex};
 use crate::commands::{Outcome, datoms, read};
-use crate::failure::Failure;
-use crate::output::{json, stdout};
+use crate::output::stdout;
 
 pub async fn range(client: &Client, arguments: &IndexRangeArguments) -> Outcome {
     let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
@@ -37,7 +38,7 @@ pub async fn pull(client: &Client, arguments: &IndexPullArguments) -> Outcome {
         let map = row.into_iter().next().unwrap_or(Edn::nil());
         match arguments.format {
             PullFormat::Edn => writeln!(out, "{map}")?,
-            PullFormat::Json => writeln!(out, "{}", json::to_json(&map))?,
+            PullFormat::Json => writeln!(out, "{}", to_json(&map))?,
         }
     }
     out.flush()?;

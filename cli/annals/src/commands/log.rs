@@ -4,17 +4,17 @@ use std::process::ExitCode;
 
 use annals_client::Client;
 use annals_edn::{Code, Error};
+use annals_operations::export::reader::Reader;
+use annals_operations::failure::Failure;
+use annals_operations::history::entity::{self, Versions};
+use annals_operations::history::hidden::check_visible;
+use annals_operations::history::log::{Log, Transaction, first_t};
 
 use crate::args::{HistoryFormat, LogArguments};
 use crate::commands::watch::output_closed;
 use crate::commands::{Outcome, read};
-use crate::export::reader::Reader;
-use crate::failure::Failure;
-use crate::history::entity::{self, Versions};
-use crate::history::hidden::check_visible;
-use crate::history::log::{Log, Transaction, first_t};
-use crate::history::print::LogPrinter;
 use crate::inputs;
+use crate::output::history::LogPrinter;
 
 pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
     let format = HistoryFormat::or_default(arguments.format);

@@ -4,19 +4,19 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::{Code, Error};
+use annals_operations::backup::copy::Copied;
+use annals_operations::backup::follow::is_transient;
+use annals_operations::backup::link::{Link, LinkOptions};
+use annals_operations::backup::location;
+use annals_operations::backup::publish::Publication;
+use annals_operations::clock::now_ms;
 use annals_store::Location;
 use indicatif::HumanBytes;
 
 use super::backup::{open_selected_source, reporter};
 use crate::args::PublishArguments;
-use crate::backup::copy::Copied;
-use crate::backup::follow::is_transient;
-use crate::backup::link::{Link, LinkOptions};
-use crate::backup::location;
-use crate::backup::publish::Publication;
 use crate::commands::Outcome;
 use crate::output::{line, note};
-use crate::point::now_ms;
 
 const DEFAULT_VALIDITY_MS: i64 = 30 * 86_400_000;
 

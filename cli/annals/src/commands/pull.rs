@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use annals_client::Client;
 use annals_edn::{Code, Edn, Error, Node};
+use annals_operations::failure::Failure;
 
 use crate::args::{Format, PullArguments, PullFormat};
 use crate::commands::{Outcome, entity, read, watch};
-use crate::failure::Failure;
 use crate::inputs;
 use crate::output::changes::ChangePrinter;
 

@@ -7,13 +7,13 @@ use annals_client::answer::Shape;
 use annals_client::{Client, Results};
 use annals_edn::Error;
 use annals_edn::counted;
+use annals_operations::failure::Failure;
+use annals_operations::formats::parquet::{self, Column, Table};
+use annals_operations::forms::Input;
 
 use crate::args::{Format, QueryArguments, QueryFormat, QueryRequestArguments};
-use crate::commands::transact::input::Input;
 use crate::commands::{Outcome, read, watch};
-use crate::failure::Failure;
 use crate::output::changes::ChangePrinter;
-use crate::output::parquet::{self, Column, Table};
 use crate::{inputs, output};
 
 pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {

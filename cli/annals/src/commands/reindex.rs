@@ -7,15 +7,15 @@ use annals_client::{Code, Error};
 use annals_db::build::contents::{Difference, Digest};
 use annals_db::form::form;
 use annals_db::{Datom, EntityId};
+use annals_operations::backup::location;
+use annals_operations::backup::reindex::{self, Comparison, Reindexed};
+use annals_operations::backup::source::Source;
 use annals_store::Location;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 
 use super::backup::{open_selected_source, reporter};
 use crate::args::ReindexArguments;
-use crate::backup::location;
-use crate::backup::reindex::{self, Comparison, Reindexed};
-use crate::backup::source::Source;
 use crate::commands::Outcome;
 use crate::output::{line, note};
 

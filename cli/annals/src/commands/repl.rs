@@ -20,11 +20,11 @@ use std::process::ExitCode;
 
 use annals_client::Client;
 use annals_edn::{Code, Error};
+use annals_operations::failure::Failure;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::ReplArguments;
 use crate::commands::Outcome;
-use crate::failure::Failure;
 use crate::output::note;
 use display::Display;
 use editor::Editor;
@@ -86,7 +86,7 @@ async fn execute(session: &mut Session, input: impl BufRead) -> Result<ControlFl
 
 /// Prints an error and returns its exit code. `None` if standard output was closed.
 fn report(failure: Failure) -> Option<ExitCode> {
-    let text = failure.rendered();
+    let text = crate::failure::rendered(&failure);
     let error = failure.into_error()?;
     note(text);
     Some(ExitCode::from(error.kind().exit_code()))

@@ -1,32 +1,24 @@
 //! `annals revert`: shows what `[:db/revert t]` would change, and commits it after confirmation.
-//!
-//! [`range`] does that for consecutive transactions. Both commit through [`record`], so that a range knows which of its
-//! transactions are reverted already.
 
-mod constraints;
 mod range;
-mod record;
 
 use std::io::Write;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Read, Report, With};
+use annals_client::{Client, DEFAULT_TIMEOUT, Read};
 use annals_edn::{Code, Error};
+use annals_operations::export::reader::Reader;
+use annals_operations::failure::Failure;
+use annals_operations::history::log::{Datom, Log, Transaction, at, t_of};
+use annals_operations::history::names::Names;
+use annals_operations::revert::{Record, TIMEOUT, effect};
 use annals_wire::v1::StreamOptions;
 
 use crate::args::RevertArguments;
 use crate::commands::Outcome;
-use crate::export::reader::Reader;
-use crate::failure::Failure;
-use crate::history::log::{Datom, Log, Transaction, at, t_of};
-use crate::history::names::Names;
-use crate::history::print::{Text, describe};
+use crate::output::history::{Text, describe};
 use crate::output::{confirm, line, note, stdout};
-use record::Record;
 
-/// The time limit of each request. A revert can be large, or scan a long log.
-const TIMEOUT: Duration = Duration::from_secs(600);
 const CONFIRM_HINT: &str = "specify --yes to confirm, or --dry-run to preview";
 
 pub async fn run(client: &Client, arguments: &RevertArguments) -> Outcome {
@@ -37,11 +29,6 @@ pub async fn run(client: &Client, arguments: &RevertArguments) -> Outcome {
         Some(transaction) => revert_one(&reader, t_of(transaction), arguments).await,
         None => range::run(&reader, arguments).await,
     }
-}
-
-/// Whether this command has reverted `t`, and has not undone that in turn.
-pub async fn is_reverted(reader: &Reader<'_>, t: i64) -> Result<bool, Error> {
-    Record::read(reader, t).await?.is_reverted(reader).await
 }
 
 async fn revert_one(reader: &Reader<'_>, t: i64, arguments: &RevertArguments) -> Outcome {
@@ -71,24 +58,6 @@ async fn revert_one(reader: &Reader<'_>, t: i64, arguments: &RevertArguments) ->
     let revert_t = Record::read(reader, t).await?.commit(reader, &tx_data).await?;
     line(format_args!("committed at t {revert_t}"))?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Evaluates transactions without committing them.
-async fn speculate(reader: &Reader<'_>, with: With) -> Result<Vec<Report>, Error> {
-    let read = Read { with, ..reader.read.clone() };
-    Ok(reader.client.with(reader.database, &read).await.map_err(Error::without_span)?.1)
-}
-
-/// The datoms of `tx_data`, apart from those about the transaction itself. `None` if they do not fit into a response.
-async fn effect(reader: &Reader<'_>, tx_data: &str) -> Result<Option<Vec<Datom>>, Error> {
-    let report = speculate(reader, With::new().and(tx_data)).await?.pop();
-    let Some(report) = report.filter(|report| report.datoms.len() as u64 >= report.datom_count) else {
-        return Ok(None);
-    };
-    let mut transaction = Transaction::of(report.t, &report.datoms);
-    transaction.drop_void_retractions();
-    let own = transaction.entity();
-    Ok(Some(transaction.datoms.into_iter().filter(|datom| datom.e != own).collect()))
 }
 
 async fn show(reader: &Reader<'_>, t: i64, effect: Option<&[Datom]>) -> Result<(), Failure> {

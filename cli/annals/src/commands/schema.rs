@@ -7,20 +7,20 @@ use std::process::ExitCode;
 use annals_client::Client;
 use annals_edn::counted;
 use annals_edn::{Code, Error, Kind};
+use annals_operations::failure::Failure;
+use annals_operations::import::input::bytes_of;
+use annals_operations::policy::has_policy;
+use annals_operations::report::Progress;
+use annals_operations::schema::changes::Wanted;
+use annals_operations::schema::definition::Definitions;
+use annals_operations::schema::installed::Installed;
+use annals_operations::schema::migration::{Migration, Plan, current};
+use annals_operations::schema::{file, types};
 use futures_util::{StreamExt, stream};
 
 use crate::args::{SchemaArguments, SchemaCommand};
 use crate::commands::Outcome;
-use crate::commands::import::has_policy;
-use crate::failure::Failure;
-use crate::import::input::bytes_of;
-use crate::output::progress::Progress;
 use crate::output::{confirm, line, note, print};
-use crate::schema::changes::Wanted;
-use crate::schema::definition::Definitions;
-use crate::schema::installed::Installed;
-use crate::schema::migration::{Migration, Plan, current};
-use crate::schema::{file, types};
 
 /// The number of databases that are worked on at a time.
 const CONCURRENCY: usize = 8;

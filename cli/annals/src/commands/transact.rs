@@ -2,20 +2,18 @@
 //! error. The transactions share one stream, so none is applied after a rejected one. `--dry-run` commits nothing. With
 //! `--id` the input is one transaction, and sending it again returns the original report.
 
-pub mod input;
-
 use std::collections::VecDeque;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Outcome, Read, StreamOptions, TransactStream, TxId, With};
 use annals_edn::{Code, Error};
+use annals_operations::failure::Failure;
+use annals_operations::forms::{Form, Input};
 
 use crate::args::TransactArguments;
 use crate::commands::Outcome as Ended;
-use crate::failure::Failure;
 use crate::output::{line, note};
-use input::{Form, Input};
 
 /// How long to wait for the peer to catch up with the committed transactions.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,14 +5,14 @@ use std::process::ExitCode;
 
 use annals_client::{Error, Kind};
 use annals_edn::counted;
+use annals_operations::backup::source::Source;
+use annals_operations::backup::verify::Verification;
+use annals_operations::backup::{location, verify};
 use annals_store::Location;
 use indicatif::HumanBytes;
 
 use super::backup::{CLUSTER, open_source, reporter};
 use crate::args::VerifyArguments;
-use crate::backup::source::Source;
-use crate::backup::verify::Verification;
-use crate::backup::{location, verify};
 use crate::commands::Outcome;
 use crate::output::{line, note};
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use annals_client::live::Rows;
 use annals_client::{ConnectionState, LiveOptions, Read, Session, Subscription};
 use annals_edn::Error;
+use annals_operations::failure::Failure;
 use tokio::io::{Interest, Ready};
 use tokio::net::unix::pipe;
 
-use crate::failure::Failure;
 use crate::output::changes::ChangePrinter;
 use crate::output::note;
 
@@ -47,7 +47,7 @@ async fn print_changes(
         let snapshot = subscription.next().await.map_err(&locate)?;
         let t = snapshot.t;
         if let Some(error) = snapshot.error {
-            note(locate(error).rendered());
+            note(crate::failure::rendered(&locate(error)));
             note(format_args!("the query fails at t {t}; still watching"));
             is_failing = true;
             continue;

@@ -8,10 +8,11 @@ use annals_client::{Edn, Row};
 use annals_edn::counted;
 use annals_edn::{Code, Error};
 use annals_formats::csv;
+use annals_operations::formats::to_json;
 use annals_wire::v1;
 
 use super::escape::Escaping;
-use super::{column_names, json, line, stdout, table};
+use super::{column_names, line, stdout, table};
 use crate::args::Format;
 
 /// Prints changes in a format that can be streamed.
@@ -45,7 +46,7 @@ impl ChangePrinter {
         }
         match self.format {
             Format::Edn => line(as_map(t, header, change)),
-            Format::Json | Format::Ndjson => line(json::to_json(&as_map(t, header, change))),
+            Format::Json | Format::Ndjson => line(to_json(&as_map(t, header, change))),
             Format::Csv => print_csv(t, header, change, is_first),
             Format::Table => print_table(t, header, change, is_first),
         }

@@ -42,13 +42,6 @@ impl Printer for CsvPrinter {
     }
 }
 
-/// Writes one line of cells that are already guarded.
-pub fn line(out: &mut impl Write, separator: u8, cells: &[String]) -> std::io::Result<()> {
-    let mut line = Vec::new();
-    csv::write_line(&mut line, separator, cells);
-    out.write_all(&line)
-}
-
 #[cfg(test)]
 mod tests {
     use annals_files::cell;

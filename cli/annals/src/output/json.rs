@@ -2,16 +2,11 @@
 
 use std::io::Write;
 
+use annals_client::Row;
 use annals_client::answer::Shape;
-use annals_client::{Edn, Row};
-use annals_formats::json::{self, Style};
+use annals_operations::formats::to_json;
 
 use super::{Out, Printer};
-
-/// One value as JSON text. Sets become arrays; map keys, not-a-number and infinities become strings.
-pub fn to_json(form: &Edn) -> String {
-    json::to_string(form, Style::Untagged)
-}
 
 /// Prints one JSON value per line.
 pub struct NdjsonPrinter {

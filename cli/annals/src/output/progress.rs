@@ -3,7 +3,6 @@
 
 use std::fmt::Write;
 use std::io::IsTerminal;
-use std::ops::Deref;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -16,38 +15,19 @@ const TICK: Duration = Duration::from_millis(200);
 /// The bar that is shown.
 static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
-/// A progress bar that is cleared when it is dropped.
-pub struct Progress(ProgressBar);
-
-impl Progress {
-    /// Shows a bar if standard error is a terminal. In `template`, `{pace}` is the rate, followed by the remaining time
-    /// if `total` is known.
-    pub fn start(total: Option<u64>, template: &str, message: String) -> Progress {
-        let target = match std::io::stderr().is_terminal() {
-            true => ProgressDrawTarget::stderr(),
-            false => ProgressDrawTarget::hidden(),
-        };
-        let style = ProgressStyle::with_template(template).expect("the template is well formed");
-        let style = style.with_key("pace", Pace::default());
-        let bar = ProgressBar::with_draw_target(total, target).with_style(style).with_message(message);
-        bar.enable_steady_tick(TICK);
-        *shown() = Some(bar.clone());
-        Progress(bar)
-    }
-}
-
-impl Deref for Progress {
-    type Target = ProgressBar;
-
-    fn deref(&self) -> &ProgressBar {
-        &self.0
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        end();
-    }
+/// Shows a bar if standard error is a terminal. In `template`, `{pace}` is the rate, followed by the remaining time
+/// if `total` is known.
+pub fn start(total: Option<u64>, template: &str, message: String) -> ProgressBar {
+    let target = match std::io::stderr().is_terminal() {
+        true => ProgressDrawTarget::stderr(),
+        false => ProgressDrawTarget::hidden(),
+    };
+    let style = ProgressStyle::with_template(template).expect("the template is well formed");
+    let style = style.with_key("pace", Pace::default());
+    let bar = ProgressBar::with_draw_target(total, target).with_style(style).with_message(message);
+    bar.enable_steady_tick(TICK);
+    *shown() = Some(bar.clone());
+    bar
 }
 
 /// Clears the bar, if there is one.

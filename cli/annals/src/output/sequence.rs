@@ -4,9 +4,9 @@ use std::io::Write;
 
 use annals_client::answer::Shape;
 use annals_client::{Edn, Row};
+use annals_operations::formats::to_json;
 use annals_wire::v1::ResultShape;
 
-use super::json::to_json;
 use super::{Out, Printer};
 
 /// Prints rows between the delimiters of a collection. A single value has no delimiters.

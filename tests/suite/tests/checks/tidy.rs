@@ -38,7 +38,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-files", &["annals-formats"]),
     ("annals-sql", &["annals-files"]),
     ("annalsdb", &["annals-client", "annals-peer-server"]),
-    ("annals", &["annalsdb", "annals-sql", "annals-transactor"]),
+    ("annals-operations", &["annalsdb", "annals-sql", "annals-transactor"]),
+    ("annals", &["annals-operations"]),
 ];
 
 /// Packages of tests: anything goes, nothing depends on them.

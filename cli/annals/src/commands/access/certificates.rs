@@ -3,6 +3,8 @@
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
+use annals_operations::access::own_serial;
+use annals_operations::clock::now_ms;
 use annals_transport::auth::serial::serial_of;
 use annals_transport::secrets::shown;
 use annals_transport::tls::certificate::{is_authority, read_file};
@@ -11,7 +13,6 @@ use annals_wire::v1::access_change::Change;
 
 use super::update;
 use crate::output::note;
-use crate::point::now_ms;
 
 /// Fewer digits are more likely a name, such as `cafe`, than a serial number.
 const MIN_SERIAL_DIGITS: usize = 12;
@@ -29,14 +30,6 @@ pub async fn revoke(client: &Client, certificate: &str, force: bool) -> Result<(
     update(client, vec![Change::RevokeCertificate(revoked)]).await?;
     note(format_args!("revoked the certificate {serial}"));
     Ok(())
-}
-
-/// The serial number of the certificate that `client` presents, if any.
-pub async fn own_serial(client: &Client) -> Result<Option<String>, Error> {
-    Ok(annals_client::internal::own_credential(client)
-        .await?
-        .strip_prefix("certificate ")
-        .and_then(serial_of))
 }
 
 /// Reads a certificate file or, if there is none of that name, a serial number.

@@ -4,18 +4,18 @@ use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_formats::instant_text;
+use annals_operations::access::{Grant, role_name};
+use annals_operations::failure::Failure;
+use annals_operations::formats::to_json;
+use annals_operations::forms::Input;
 use annals_wire::error_location::FIELD;
 use annals_wire::v1;
 use serde_json::{Value, json};
 
-use super::listing::{claims, rights, role_name, time};
-use super::transfer::Grant;
+use super::listing::{claims, rights, time};
 use crate::args::{CheckArguments, StatusFormat};
 use crate::commands::catch_up;
-use crate::commands::transact::input::Input;
-use crate::failure::Failure;
 use crate::inputs::check_entity;
-use crate::output::json::to_json;
 use crate::output::line;
 
 pub async fn whoami(client: &Client, format: StatusFormat) -> Result<(), Failure> {

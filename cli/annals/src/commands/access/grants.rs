@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use annals_client::{Client, Code, Edn, Error, Read};
 use annals_edn::read_one;
+use annals_operations::failure::Failure;
 use annals_server::auth::widening::{are_equivalent, covers, with_wildcard, without_wildcard};
 use annals_server::auth::{any_subject, read_predicate};
 use annals_wire::v1;
@@ -11,7 +12,6 @@ use annals_wire::v1::access_change::Change;
 
 use super::{not_found, update, update_lifting};
 use crate::args::{GrantArguments, GrantRole, RightsArguments};
-use crate::failure::Failure;
 use crate::output::note;
 
 /// The time allowed for looking up what a grant refers to. The grant exists by then, whatever the result.

@@ -4,6 +4,8 @@
 //! effect.
 
 use annals_client::{Client, Code, Error};
+use annals_operations::clock::now_ms;
+use annals_operations::failure::Failure;
 use annals_server::auth::widening::are_equivalent;
 use annals_transport::auth::keys::generate;
 use annals_wire::v1;
@@ -11,9 +13,7 @@ use annals_wire::v1::access_change::Change;
 
 use super::{grants, listing, not_found, update};
 use crate::args::KeyArguments;
-use crate::failure::Failure;
 use crate::output::{line, note};
-use crate::point::now_ms;
 
 pub async fn create(client: &Client, arguments: KeyArguments) -> Result<(), Failure> {
     let KeyArguments { name, role, like, expires, claim, rights } = arguments;

@@ -2,6 +2,7 @@
 
 use annals_client::{Edn, Row};
 use annals_edn::read_one;
+use annals_operations::access::role_name;
 use annals_wire::v1;
 
 use crate::args::Format;
@@ -53,16 +54,6 @@ pub fn certificates(rules: &v1::AccessRules, format: Option<Format>) -> std::io:
 
 fn print(columns: &[&str], rows: Vec<Row>, format: Option<Format>) -> std::io::Result<()> {
     print_rows(format_or_default(format), columns, rows)
-}
-
-/// The name of a role on the command line, or `None` for no role.
-pub fn role_name(role: v1::AccessRole) -> Option<&'static str> {
-    match role {
-        v1::AccessRole::Unspecified => None,
-        v1::AccessRole::Reader => Some("reader"),
-        v1::AccessRole::Writer => Some("writer"),
-        v1::AccessRole::Admin => Some("admin"),
-    }
 }
 
 /// What a grant permits, as a phrase: `writer on shop, stock [read (doc/read? ?e)]`.

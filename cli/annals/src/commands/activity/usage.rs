@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use annals_client::{Client, Code, Error};
+use annals_operations::failure::Failure;
 use annals_wire::v1::{DatabaseUsage, ServerReport};
 
 use super::listing::{Cell, Column, Listing};
 use super::responded;
 use crate::args::{UsageArguments, UsageOrder};
-use crate::failure::Failure;
 use crate::output::format_or_default;
 
 const COLUMNS: [Column; 9] = [

@@ -7,19 +7,20 @@ use std::process::ExitCode;
 use annals_client::{Client, Code, Error};
 use annals_db::T;
 use annals_edn::counted;
+use annals_operations::access;
+use annals_operations::backup::copy::is_empty_or_deleted;
+use annals_operations::backup::manifest::{DatabaseState, Manifest, expect_begun, expect_finished};
+use annals_operations::backup::restore::{self, Restored};
+use annals_operations::backup::restore_all::{Restoration, Target};
+use annals_operations::backup::restore_rules::{self, RulesAction};
+use annals_operations::backup::{blocking, location, standalone, succession};
+use annals_operations::failure::{Failure, prefixed};
 use annals_store::{Location, Store};
 use indicatif::HumanBytes;
 
 use super::{line_around_progress, open_cluster, reporter, selected_store, warn_of_cluster_store};
 use crate::args::RestoreArguments;
-use crate::backup::copy::is_empty_or_deleted;
-use crate::backup::manifest::{DatabaseState, Manifest, expect_begun, expect_finished};
-use crate::backup::restore::{self, Restored};
-use crate::backup::restore_all::{Restoration, Target};
-use crate::backup::restore_rules::{self, RulesAction};
-use crate::backup::{blocking, location, standalone, succession};
-use crate::commands::{Outcome, access, connect};
-use crate::failure::{Failure, prefixed};
+use crate::commands::{Outcome, connect};
 use crate::output::{line, note};
 
 /// The argument of `--access` that applies no rules.

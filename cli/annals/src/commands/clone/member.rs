@@ -4,16 +4,17 @@ use std::path::{Component, Path, PathBuf};
 use std::process::ExitCode;
 
 use annals_client::{Code, Error};
+use annals_operations::access;
+use annals_operations::backup::blocking;
+use annals_operations::backup::copy::is_empty_or_deleted;
+use annals_operations::backup::member::{self, MemberStores, Recovered};
+use annals_operations::failure::{Failure, prefixed};
 use annals_store::Location;
 use annals_transactor::{LoggedDatabase, StoppedMember};
 
 use crate::args::CloneArguments;
-use crate::backup::blocking;
-use crate::backup::copy::is_empty_or_deleted;
-use crate::backup::member::{self, MemberStores, Recovered};
+use crate::commands::Outcome;
 use crate::commands::backup::{print_copied, reporter};
-use crate::commands::{Outcome, access};
-use crate::failure::{Failure, prefixed};
 use crate::output::note;
 
 /// The maximum number of databases that a note names.

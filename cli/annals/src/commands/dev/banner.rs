@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use annals_operations::shell;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::Ready;
 use crate::args::DevArguments;
-use crate::output::shell;
 
 const SAMPLE_QUERY: &str = "[:find ?title ?year :where [?r :release/title ?title] [?r :release/year ?year]]";
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use annals_client::{Client, Profile};
 use annals_edn::{Code, Error};
+use annals_operations::shell;
 use annals_peer_server::PeerServer;
 use annals_server::NonBlockingWriter;
 use annals_server::telemetry::traces;
@@ -22,7 +23,7 @@ use tempfile::TempDir;
 
 use super::children::READY_PREFIX;
 use super::layout::{CLUSTER, Layout};
-use crate::output::{note, shell};
+use crate::output::note;
 
 /// The directory in which clients look for a profile.
 const DIRECTORY: &str = ".annals";

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read, Subject, TxId};
 use annals_edn::{Code, Error};
+use annals_operations::failure::Failure;
 use annals_wire::v1;
 use annals_wire::v1::time_point::Point;
 
@@ -14,7 +15,6 @@ use super::display::Display;
 use super::schema::Schema;
 use super::statements::{Statement, Stop};
 use crate::commands::{catch_up, from_group_or_peers, watch};
-use crate::failure::Failure;
 use crate::output::layout::{stdout_width, wrapped};
 use crate::output::{note, print};
 

@@ -6,9 +6,9 @@ use std::io::{BufRead, Read};
 
 use annals_edn::render::Origin;
 use annals_edn::{Code, Error, Span};
+use annals_operations::failure::Failure;
 
 use super::tokens::{Class, string_end, tokens};
-use crate::failure::Failure;
 
 /// The servers accept 8 MiB per transaction. The rest is room for comments.
 const MAX_STATEMENT_BYTES: usize = 9 << 20;

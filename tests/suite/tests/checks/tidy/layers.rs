@@ -37,10 +37,10 @@ const LAYERS: &[(&str, &str)] = &[
          evidence < plan < precision",
     ),
     (
-        "cli/annals/src/import",
+        "cli/operations/src/import",
         "input < location < parallel < unpack < effect < plan < schema_records < stages < vectors < file < prepare < \
          columns < survey < describe < namespace < undo < presence < loaded < earlier < runs < revival < rejects_file < \
-         rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < without_sql < sql < dated",
+         rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < without_sql < sql < dated < job",
     ),
 ];
 
