@@ -227,7 +227,7 @@ mod tests {
         for form in Input::new(Box::new(source), "input", window_bytes) {
             match form {
                 Ok(form) => forms.push(form.text().to_owned()),
-                Err(failure) => error = failure.rendered().lines().next().map(str::to_owned),
+                Err(failure) => error = failure.render(usize::MAX).lines().next().map(str::to_owned),
             }
         }
         (forms, error)

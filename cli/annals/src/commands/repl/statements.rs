@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     fn first_error(input: impl BufRead) -> String {
-        Statements::new(input).find_map(Result::err).unwrap().rendered()
+        Statements::new(input).find_map(Result::err).unwrap().render(usize::MAX)
     }
 
     #[test]
