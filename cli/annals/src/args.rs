@@ -30,7 +30,7 @@ pub use access::{
     RevocationCommand, RightsArguments,
 };
 pub use activity::{Grouping, LogLevelArguments, StatsOrder, TopArguments};
-pub use annals_operations::options::{ExportArguments, ExportFormat, FileFormat, ImportArguments, Language};
+pub use annals_operations::options::{ExportArguments, FileFormat, ImportArguments};
 #[cfg(feature = "dev")]
 pub use backup::{
     BackupArguments, BackupCommand, CloneArguments, FollowArguments, ForkArguments, PublishArguments,
