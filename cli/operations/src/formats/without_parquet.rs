@@ -1,10 +1,11 @@
 //! Replaces `parquet.rs` in a build without the feature `parquet`, and rejects that format.
 
+#![expect(missing_docs, reason = "`parquet.rs` documents the same items")]
+
 use std::io::{self, IsTerminal, Write};
 
 use annals_edn::{Edn, Error};
 
-#[expect(dead_code, reason = "no table is ever written")]
 pub struct Column {
     pub name: String,
     pub value_type: String,
