@@ -301,10 +301,9 @@ pub enum ExportFormat {
 
 /// A language for generated types.
 #[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
+#[expect(missing_docs, reason = "clap would print them in --help, where the names say it all")]
 pub enum Language {
-    /// TypeScript
     Typescript,
-    /// Python
     Python,
 }
 
