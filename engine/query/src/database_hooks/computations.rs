@@ -1,15 +1,16 @@
 //! Tells apart the computations that the rows of a function's query make for the updates of its template.
 
-use annals_db::{Computation, Update};
+use annals_db::{Computation, Schema, Unique, Update};
 use annals_edn::Edn;
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use crate::syntax::stored::body::TransactionTemplate;
-use crate::syntax::stored::updates::TemplateUpdate;
+use crate::syntax::stored::updates::{Key, Recipient, TemplateUpdate};
 
 /// The updates of each instance of the template, which is given as the `rows` that agree on the template's variables.
 pub(super) fn updates(
+    schema: &Schema,
     template: &TransactionTemplate,
     rows: &[Vec<Edn>],
     instances: &[&[Vec<Edn>]],
@@ -20,7 +21,7 @@ pub(super) fn updates(
     }
     let mut updates = Vec::with_capacity(instances.len() * all.len());
     for update in all {
-        let columns = distinguishing_columns(update, all, rows);
+        let columns = distinguishing_columns(schema, update, all, rows);
         let mut numbers: FxHashMap<SmallVec<&Edn, 2>, usize> = FxHashMap::default();
         for (number, instance) in instances.iter().enumerate() {
             let row = *numbers.entry(columns.iter().map(|at| &instance[0][*at]).collect()).or_insert(number);
@@ -59,7 +60,12 @@ fn can_merge(x: &TemplateUpdate, y: &TemplateUpdate) -> bool {
 }
 
 /// Rows that agree on these columns make the same computation for `update`.
-fn distinguishing_columns(update: &TemplateUpdate, all: &[TemplateUpdate], rows: &[Vec<Edn>]) -> Vec<usize> {
+fn distinguishing_columns(
+    schema: &Schema,
+    update: &TemplateUpdate,
+    all: &[TemplateUpdate],
+    rows: &[Vec<Edn>],
+) -> Vec<usize> {
     let mut columns = update.sources.clone();
     let has_one_holder = agree_on(rows, &update.holders);
     // If a single argument or a constant determines the entity, the other ways to it are only conditions.
@@ -70,12 +76,22 @@ fn distinguishing_columns(update: &TemplateUpdate, all: &[TemplateUpdate], rows:
     }
     if has_one_holder && agree_on(rows, &columns) {
         // It is not a counter if each row applies the same operand to another entity.
-        columns.extend(&update.recipients);
+        let keys = update.recipients.iter().flat_map(|recipient| identifying_keys(schema, recipient));
+        columns.extend(keys.flat_map(|key| &key.variables));
         for other in update.counterparts.iter().map(|at| &all[*at]) {
             columns.extend(other.holders.iter().chain(&other.sources));
         }
     }
     columns
+}
+
+/// A unique identity of `recipient` if it has one, and otherwise all its keys.
+fn identifying_keys<'r>(schema: &Schema, recipient: &'r Recipient<usize>) -> &'r [Key<usize>] {
+    let is_identity = |key: &&Key<usize>| {
+        let attribute = key.attribute.as_ref().and_then(|ident| schema.attribute_of(ident));
+        attribute.is_some_and(|attribute| attribute.unique == Some(Unique::Identity))
+    };
+    recipient.iter().find(is_identity).map_or(recipient, std::slice::from_ref)
 }
 
 fn agree_on(rows: &[Vec<Edn>], columns: &[usize]) -> bool {

@@ -143,7 +143,8 @@ fn expand(
         (Some(DefaultAnswer::Refuse(refusal)), true) => return Err(refused(&function.name, refusal)),
         _ => {}
     }
-    Ok(Expansion { tx_data: Edn::vector(forms), updates: updates(transaction, &rows, &instances), warnings })
+    let updates = updates(call.db.schema(), transaction, &rows, &instances);
+    Ok(Expansion { tx_data: Edn::vector(forms), updates, warnings })
 }
 
 /// Instantiates the template once, with fresh tempids.

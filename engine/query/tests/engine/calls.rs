@@ -17,6 +17,7 @@ const SCHEMA: &str = r#"[
  {:db/ident :line/account :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
  {:db/ident :line/amount :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :account/payees :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
+ {:db/ident :account/lines :db/valueType :db.type/ref :db/cardinality :db.cardinality/many :db/isComponent true}
  {:db/ident :slot/room :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :slot/hour :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/index true}
  {:db/ident :slot/key :db/valueType :db.type/tuple :db/tupleAttrs [:slot/room :slot/hour]
@@ -101,6 +102,19 @@ const FUNCTIONS: &str = r#"[
   :db/fn {:params [?from ?no ?total [?item ...]] :where [[?from :account/balance ?a] [(- ?a ?total) ?a2]]
           :tx [[:db/add ?from :account/balance ?a2]
                {:account/no ?no :line/amount ?total :account/payees [{:account/no ?item}]}]}}
+ {:db/ident :f/pay-by-nested-lines
+  :db/fn {:params [?from [?no ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:account/no ?no :account/lines [{:line/account ?from :line/amount ?x}]}]}}
+ {:db/ident :f/check-out-by-ids
+  :db/fn {:params [?from ?no ?total [?item ...]] :where [[?from :account/balance ?a] [(- ?a ?total) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:account/no ?no :line/amount ?total :account/payees ?item}]}}
+ {:db/ident :f/number-block
+  :db/fn {:params [?counter ?size] :where [[?counter :account/balance ?n] [(+ ?n ?size) ?next] [(range ?size) [?i ...]]]
+          :tx [[:db/add ?counter :account/balance ?next] {:line/account ?counter :line/amount ?i}]}}
+ {:db/ident :f/add-to-each :db/fn {:params [[?to ...] ?x] :tx [[:f/add ?to ?x]]}}
+ {:db/ident :f/share
+  :db/fn {:params [?from ?all ?pot] :where [[(count ?all) ?n] [(quot ?pot ?n) ?x] [(- ?pot) ?debit]]
+          :tx [[:f/add ?from ?debit] [:f/add-to-each ?all ?x]]}}
  {:db/ident :f/number-ones
   :db/fn {:params [?counter [?to ...]] :new [?l] :where [[?counter :account/balance ?n] [(+ ?n 1) ?next]]
           :tx [[:db/add ?counter :account/balance ?next] {:db/id ?l :line/account ?to :line/amount 1}]}}
@@ -294,6 +308,7 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/pay-by-new-lines 1 [2 3] 30]",
         "[:f/pay-by-keys 1 [2 3] 30]",
         "[:f/add-by-keys [1 1]]",
+        "[:f/pay-by-nested-lines 1 [2 3] 30]",
     ] {
         assert_eq!(rejection(&db, forms).code().as_str(), "CALL_CONFLICT", "{forms}");
     }
@@ -310,6 +325,10 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/number-ones 1 [2 3]]",
         "[:f/count-once 5]",
         "[:f/add-by-keys [1 2]]",
+        "[:f/pay-by-nested-lines 1 [2] 30]",
+        "[:f/check-out-by-ids 1 7 30 [2 3]]",
+        "[:f/number-block 1 3]",
+        "[:f/share 1 [2 3] 60]",
     ] {
         commit(&db.fork(), &format!("[{forms}]"));
     }

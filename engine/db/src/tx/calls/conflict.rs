@@ -51,7 +51,10 @@ pub(super) fn merged_rows(tx: &Evaluated<'_>, [first, second]: [Place; 2], a: At
     let message =
         format!("{rows} each compute a new value from the same old one, so only one change would count");
     let error = Error::new(Code::CallConflict, message).with("other", other);
-    let hint = format!("add up the rows in a subquery, or make one call for each; {IN_SEQUENCE}");
+    let hint = format!(
+        "if the change should count once, move the forms for each row into a nested function; otherwise add up the rows \
+         in a subquery, or make one call for each; {IN_SEQUENCE}"
+    );
     tx.places.paths().placed(tx.db, error.hint(hint), second, Some(a))
 }
 

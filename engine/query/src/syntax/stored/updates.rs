@@ -15,6 +15,7 @@ use super::template::variables;
 use crate::syntax::parse::{is_blank, variable};
 use positions::position_variable;
 pub(super) use positions::with_positions;
+pub(crate) use recipients::{Key, Recipient};
 pub(crate) use routes::Route;
 
 /// A computed value in one form of a template. Variables are columns of the rows of the function's query.
@@ -33,7 +34,7 @@ pub(crate) struct TemplateUpdate {
     /// the indexes of the updates that share an operand or the attribute with this one, as a debit does with its credits
     pub(crate) counterparts: Vec<usize>,
     /// the entities to which other forms pass one of the operands, and their positions in lists
-    pub(crate) recipients: Vec<usize>,
+    pub(crate) recipients: Vec<Recipient<usize>>,
 }
 
 /// The clauses of a `:where`, by what they bind.
@@ -202,7 +203,7 @@ impl<'a> DataFlow<'a> {
                     }
                     let recipients =
                         self.recipients(forms, &template, &operands, attribute.as_ref(), &amounts);
-                    let recipients = recipients.iter().map(|var| column_of(var, columns)).collect();
+                    let recipients = recipients.iter().map(|keys| in_columns(keys, columns)).collect();
                     inputs.push(given);
                     updates.push(TemplateUpdate {
                         holders,
@@ -368,6 +369,14 @@ fn column_of(var: &Symbol, columns: &mut Vec<Symbol>) -> usize {
         columns.push(var.clone());
         columns.len() - 1
     })
+}
+
+fn in_columns(recipient: &Recipient<Symbol>, columns: &mut Vec<Symbol>) -> Recipient<usize> {
+    let in_columns = |key: &Key<Symbol>| Key {
+        attribute: key.attribute.clone(),
+        variables: key.variables.iter().map(|var| column_of(var, columns)).collect(),
+    };
+    recipient.iter().map(in_columns).collect()
 }
 
 /// Adds the variables that `form` may assert as values, each with its attribute if the form names it.

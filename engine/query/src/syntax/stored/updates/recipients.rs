@@ -9,6 +9,16 @@ use annals_edn::{Edn, Keyword, Node, Symbol};
 use super::{DataFlow, Derivation, Operands, is_nested_call, variables_of};
 use crate::syntax::parse::variable;
 
+/// A value that tells the entities of a form apart. It is sufficient if its attribute is a unique identity.
+#[derive(Clone)]
+pub(crate) struct Key<Variable> {
+    pub(crate) attribute: Option<Keyword>,
+    pub(crate) variables: Vec<Variable>,
+}
+
+/// The keys of one entity in a template.
+pub(crate) type Recipient<Variable> = Vec<Key<Variable>>;
+
 /// Whether a variable or a constant has one of the operands in question.
 type IsOperand<'a> = &'a dyn Fn(&Edn) -> bool;
 
@@ -43,7 +53,7 @@ impl DataFlow<'_> {
         states.any(|state| own.visited.contains(&state))
     }
 
-    /// The variables that tell apart the entities to which `forms` pass one of `given`, or a value computed from it.
+    /// The entities to which `forms` pass one of `given`, or a value computed from it.
     /// `given` are the `operands` of an update of `attribute` other than its old value. `row` has the variables of the
     /// template.
     pub(super) fn recipients(
@@ -53,32 +63,43 @@ impl DataFlow<'_> {
         operands: &Operands<'_>,
         attribute: Option<&Keyword>,
         given: &[&Symbol],
-    ) -> Vec<Symbol> {
+    ) -> Vec<Recipient<Symbol>> {
         let mut amounts = Vec::from_iter(self.derivations_of(operands).flat_map(|it| &it.numbers));
         // That is the step of a counter, and says nothing about another 1 in the template.
         amounts.retain(|number| !matches!(number.node, Node::Long(-1..=1)));
         let is_operand = |form: &Edn| {
             let Some(var) = variable(form) else { return amounts.contains(&form) };
-            let mut own = Operands::default();
-            self.trace(var, &[], &mut own);
             // The rows of a counter do share its value, as the lines of an order share its number.
-            own.visited.iter().any(|it| given.contains(it))
-                && !self.depends_on_state(var, operands, attribute)
+            self.carries(var, given, &mut Vec::new()) && !self.depends_on_state(var, operands, attribute)
         };
-        let mut entities = Vec::new();
-        forms.iter().for_each(|form| add_recipients(form, &is_operand, &mut entities));
-        // A variable of `:new` is not part of a row, and stands for another entity in each.
-        if entities.iter().any(|var| !row.contains(var) && self.param_of(var).is_none()) {
-            entities = row.to_vec();
-        }
         let mut found = Vec::new();
-        for entity in &entities {
-            let mut own = Operands::default();
-            self.trace(entity, &[], &mut own);
-            found.extend(own.sources.into_iter().chain(self.list_positions(entity)).cloned());
+        forms.iter().for_each(|form| add_recipients(form, &is_operand, &mut found));
+        for key in found.iter_mut().flatten() {
+            // A variable of `:new` is not part of a row, and stands for another entity in each.
+            if key.variables.iter().any(|var| !row.contains(var) && self.param_of(var).is_none()) {
+                key.variables = row.to_vec();
+            }
+            for var in &key.variables.clone() {
+                let mut own = Operands::default();
+                self.trace(var, &[], &mut own);
+                key.variables.extend(own.sources.into_iter().chain(self.list_positions(var)).cloned());
+            }
         }
-        found.extend(entities);
         found
+    }
+
+    /// Whether `var` is one of `given`, or is computed from one. The elements of a list are not: `(range ?n)` does not
+    /// pass `?n` on.
+    fn carries<'s>(&'s self, var: &'s Symbol, given: &[&Symbol], visited: &mut Vec<&'s Symbol>) -> bool {
+        if given.contains(&var) {
+            return true;
+        }
+        if visited.contains(&var) || self.position_of(var).is_some() || self.param_of(var).is_some() {
+            return false;
+        }
+        visited.push(var);
+        let steps = self.derivations.iter().filter(|step| step.outputs.contains(var));
+        steps.flat_map(|step| &step.inputs).any(|input| self.carries(input, given, visited))
     }
 
     fn derivations_of(&self, operands: &Operands<'_>) -> impl Iterator<Item = &Derivation> {
@@ -86,43 +107,51 @@ impl DataFlow<'_> {
     }
 }
 
-fn add_recipients(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Symbol>) {
+fn add_recipients(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Recipient<Symbol>>) {
     let Some([operation, arguments @ ..]) = form.as_seq() else {
-        return add_of_maps(form, is_operand, found);
+        return add_of_maps(form, &[], is_operand, found);
     };
     let name = operation.as_keyword().map_or("", Keyword::as_str);
-    match (name, arguments) {
-        _ if is_nested_call(form) && has_operand(form, is_operand) => found.extend(variables_of(form)),
+    let entity = match (name, arguments) {
+        _ if is_nested_call(form) && has_operand(form, is_operand) => form,
         ("db/add" | "db/cas" | "db.fn/cas" | "db/patch", [entity, .., value])
             if has_operand(value, is_operand) =>
         {
-            found.extend(variables_of(entity));
+            entity
         }
-        _ => {}
-    }
+        _ => return,
+    };
+    found.push(vec![Key { attribute: None, variables: variables_of(entity) }]);
 }
 
-/// Without `:db/id`, all values of a map tell its entities apart, except the entities that it describes in turn.
-fn add_of_maps(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Symbol>) {
+/// Without `:db/id`, the entities of a map are told apart by its `owners`, which are the maps around it, and by all its
+/// values except the entities that it describes in turn.
+fn add_of_maps(
+    form: &Edn,
+    owners: &[Recipient<Symbol>],
+    is_operand: IsOperand<'_>,
+    found: &mut Vec<Recipient<Symbol>>,
+) {
     let Some(entries) = form.as_map() else {
-        return form
-            .as_seq()
-            .unwrap_or_default()
-            .iter()
-            .for_each(|item| add_of_maps(item, is_operand, found));
+        let items = form.as_seq().unwrap_or_default();
+        return items.iter().for_each(|item| add_of_maps(item, owners, is_operand, found));
     };
-    let (mut id, mut values) = (None, Vec::new());
-    for (key, value) in entries {
-        if key.as_keyword().is_some_and(|key| key.as_str() == "db/id") {
-            id = Some(vec![value]);
-        } else if describes_entity(value) {
-            add_of_maps(value, is_operand, found);
-        } else {
-            values.push(value);
-        }
+    let (nested, own): (Vec<_>, Vec<_>) = entries.iter().partition(|(_, value)| describes_entity(value));
+    let key_of = |(attribute, value): &&(Edn, Edn)| Key {
+        attribute: attribute.as_keyword().cloned(),
+        variables: variables_of(value),
+    };
+    let (id, values): (Vec<_>, Vec<_>) =
+        own.iter().partition(|(key, _)| key.as_keyword().is_some_and(|key| key.as_str() == "db/id"));
+    let identity = match id.first() {
+        Some(id) => vec![vec![key_of(id)]],
+        None => [owners, &[values.iter().map(key_of).collect()]].concat(),
+    };
+    for (_, value) in nested {
+        add_of_maps(value, &identity, is_operand, found);
     }
-    if values.iter().any(|value| has_operand(value, is_operand)) {
-        found.extend(id.unwrap_or(values).into_iter().flat_map(variables_of));
+    if values.iter().any(|(_, value)| has_operand(value, is_operand)) {
+        found.extend(identity);
     }
 }
 
