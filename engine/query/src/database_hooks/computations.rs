@@ -1,12 +1,12 @@
 //! Tells apart the computations that the rows of a function's query make for the updates of its template.
 
 use annals_db::{Computation, Schema, Unique, Update};
-use annals_edn::Edn;
+use annals_edn::{Edn, Keyword};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use crate::syntax::stored::body::TransactionTemplate;
-use crate::syntax::stored::updates::{Key, Recipient, TemplateUpdate};
+use crate::syntax::stored::updates::{Recipient, TemplateUpdate};
 
 /// The updates of each instance of the template, which is given as the `rows` that agree on the template's variables.
 pub(super) fn updates(
@@ -76,8 +76,9 @@ fn distinguishing_columns(
     }
     if has_one_holder && agree_on(rows, &columns) {
         // It is not a counter if each row applies the same operand to another entity.
-        let keys = update.recipients.iter().flat_map(|recipient| identifying_keys(schema, recipient));
-        columns.extend(keys.flat_map(|key| &key.variables));
+        for recipient in &update.recipients {
+            columns.extend(entity_columns(schema, recipient).iter().chain(&recipient.amounts));
+        }
         for other in update.counterparts.iter().map(|at| &all[*at]) {
             columns.extend(other.holders.iter().chain(&other.sources));
         }
@@ -85,13 +86,12 @@ fn distinguishing_columns(
     columns
 }
 
-/// A unique identity of `recipient` if it has one, and otherwise all its keys.
-fn identifying_keys<'r>(schema: &Schema, recipient: &'r Recipient<usize>) -> &'r [Key<usize>] {
-    let is_identity = |key: &&Key<usize>| {
-        let attribute = key.attribute.as_ref().and_then(|ident| schema.attribute_of(ident));
-        attribute.is_some_and(|attribute| attribute.unique == Some(Unique::Identity))
-    };
-    recipient.iter().find(is_identity).map_or(recipient, std::slice::from_ref)
+/// The columns that determine the entity of `recipient`.
+fn entity_columns<'r>(schema: &Schema, recipient: &'r Recipient) -> &'r [usize] {
+    let is_identity =
+        |ident: &Keyword| schema.attribute_of(ident).is_some_and(|it| it.unique == Some(Unique::Identity));
+    let key = recipient.keys.iter().find(|(ident, _)| is_identity(ident));
+    key.map_or(&recipient.entity, |(_, columns)| columns)
 }
 
 fn agree_on(rows: &[Vec<Edn>], columns: &[usize]) -> bool {

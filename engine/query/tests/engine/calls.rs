@@ -115,6 +115,21 @@ const FUNCTIONS: &str = r#"[
  {:db/ident :f/share
   :db/fn {:params [?from ?all ?pot] :where [[(count ?all) ?n] [(quot ?pot ?n) ?x] [(- ?pot) ?debit]]
           :tx [[:f/add ?from ?debit] [:f/add-to-each ?all ?x]]}}
+ {:db/ident :f/pay-by-pairs
+  :db/fn {:params [?from ?all ?x]
+          :where [[(count ?all) ?n] [(repeat ?n ?x) ?xs] [(map vector ?all ?xs) [[?to ?amount]]]
+                  [?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] [:f/add ?to ?amount]]}}
+ {:db/ident :f/pay-by-computed-lines
+  :db/fn {:params [?from ?no ?x [?line ...]]
+          :where [[(assoc ?line :line/amount ?x) ?l] [?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:account/no ?no :account/lines ?l}]}}
+ {:db/ident :f/pay-new-accounts
+  :db/fn {:params [?from [?no ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:line/amount ?x :line/account {:account/no ?no :account/tags "new"}}]}}
+ {:db/ident :f/check-out-by-lines
+  :db/fn {:params [?from ?no ?total [?hour ...]] :where [[?from :account/balance ?a] [(- ?a ?total) ?a2]]
+          :tx [[:db/add ?from :account/balance ?a2] {:slot/hour ?hour :line/account {:account/no ?no :line/amount ?total}}]}}
  {:db/ident :f/number-ones
   :db/fn {:params [?counter [?to ...]] :new [?l] :where [[?counter :account/balance ?n] [(+ ?n 1) ?next]]
           :tx [[:db/add ?counter :account/balance ?next] {:db/id ?l :line/account ?to :line/amount 1}]}}
@@ -309,6 +324,9 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/pay-by-keys 1 [2 3] 30]",
         "[:f/add-by-keys [1 1]]",
         "[:f/pay-by-nested-lines 1 [2 3] 30]",
+        "[:f/pay-by-pairs 1 [2 3] 30]",
+        "[:f/pay-by-computed-lines 1 7 30 [{:line/account 2} {:line/account 3}]]",
+        "[:f/pay-new-accounts 1 [7 8] 30]",
     ] {
         assert_eq!(rejection(&db, forms).code().as_str(), "CALL_CONFLICT", "{forms}");
     }
@@ -327,6 +345,7 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/add-by-keys [1 2]]",
         "[:f/pay-by-nested-lines 1 [2] 30]",
         "[:f/check-out-by-ids 1 7 30 [2 3]]",
+        "[:f/check-out-by-lines 1 7 30 [2 3]]",
         "[:f/number-block 1 3]",
         "[:f/share 1 [2 3] 60]",
     ] {

@@ -52,8 +52,8 @@ pub(super) fn merged_rows(tx: &Evaluated<'_>, [first, second]: [Place; 2], a: At
         format!("{rows} each compute a new value from the same old one, so only one change would count");
     let error = Error::new(Code::CallConflict, message).with("other", other);
     let hint = format!(
-        "if the change should count once, move the forms for each row into a nested function; otherwise add up the rows \
-         in a subquery, or make one call for each; {IN_SEQUENCE}"
+        "add up the rows in a subquery, or make one call for each; {IN_SEQUENCE}; only if the change should count once for \
+         all rows, move the forms for each row into a nested function"
     );
     tx.places.paths().placed(tx.db, error.hint(hint), second, Some(a))
 }

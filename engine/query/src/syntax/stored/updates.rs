@@ -15,7 +15,7 @@ use super::template::variables;
 use crate::syntax::parse::{is_blank, variable};
 use positions::position_variable;
 pub(super) use positions::with_positions;
-pub(crate) use recipients::{Key, Recipient};
+pub(crate) use recipients::Recipient;
 pub(crate) use routes::Route;
 
 /// A computed value in one form of a template. Variables are columns of the rows of the function's query.
@@ -34,7 +34,7 @@ pub(crate) struct TemplateUpdate {
     /// the indexes of the updates that share an operand or the attribute with this one, as a debit does with its credits
     pub(crate) counterparts: Vec<usize>,
     /// the entities to which other forms pass one of the operands, and their positions in lists
-    pub(crate) recipients: Vec<Recipient<usize>>,
+    pub(crate) recipients: Vec<Recipient>,
 }
 
 /// The clauses of a `:where`, by what they bind.
@@ -65,6 +65,7 @@ struct Derivation {
     numbers: Vec<Edn>,
     /// whether it is a subquery that adds up or counts its rows
     is_sum: bool,
+    is_range: bool,
     /// a superset of the attributes that it reads, in which `None` stands for all
     attributes: Vec<Option<Keyword>>,
 }
@@ -131,6 +132,7 @@ impl<'a> DataFlow<'a> {
                 position: None,
                 numbers: Vec::new(),
                 is_sum: false,
+                is_range: false,
                 attributes,
             });
         }
@@ -170,6 +172,7 @@ impl<'a> DataFlow<'a> {
             position,
             numbers: parts.iter().filter(|part| is_number(part)).cloned().collect(),
             is_sum: parts.first().is_some_and(|name| is_symbol(name, "q")) && has_sum(call),
+            is_range: parts.first().is_some_and(|name| is_symbol(name, "range")),
             attributes: attributes_in(&Edn::vector(vec![call.clone()]), rules.filter(|_| takes_rules)),
         });
     }
@@ -201,9 +204,9 @@ impl<'a> DataFlow<'a> {
                         totals.push(updates.len());
                         amounts = self.direct_operands(&operands, attribute.as_ref());
                     }
+                    let passings = self.passings(forms, &operands, attribute.as_ref(), &amounts);
                     let recipients =
-                        self.recipients(forms, &template, &operands, attribute.as_ref(), &amounts);
-                    let recipients = recipients.iter().map(|keys| in_columns(keys, columns)).collect();
+                        passings.iter().map(|it| self.recipient(it, &template, columns)).collect();
                     inputs.push(given);
                     updates.push(TemplateUpdate {
                         holders,
@@ -369,14 +372,6 @@ fn column_of(var: &Symbol, columns: &mut Vec<Symbol>) -> usize {
         columns.push(var.clone());
         columns.len() - 1
     })
-}
-
-fn in_columns(recipient: &Recipient<Symbol>, columns: &mut Vec<Symbol>) -> Recipient<usize> {
-    let in_columns = |key: &Key<Symbol>| Key {
-        attribute: key.attribute.clone(),
-        variables: key.variables.iter().map(|var| column_of(var, columns)).collect(),
-    };
-    recipient.iter().map(in_columns).collect()
 }
 
 /// Adds the variables that `form` may assert as values, each with its attribute if the form names it.

@@ -6,18 +6,26 @@
 
 use annals_edn::{Edn, Keyword, Node, Symbol};
 
-use super::{DataFlow, Derivation, Operands, is_nested_call, variables_of};
+use super::{DataFlow, Derivation, Operands, column_of, is_nested_call, variables_of};
 use crate::syntax::parse::variable;
 
-/// A value that tells the entities of a form apart. It is sufficient if its attribute is a unique identity.
-#[derive(Clone)]
-pub(crate) struct Key<Variable> {
-    pub(crate) attribute: Option<Keyword>,
-    pub(crate) variables: Vec<Variable>,
+/// The columns that tell apart what one form or map passes an operand to.
+pub(crate) struct Recipient {
+    /// those of the entity, if none of `keys` is a unique identity
+    pub(crate) entity: Vec<usize>,
+    /// those of each attribute of a map
+    pub(crate) keys: Vec<(Keyword, Vec<usize>)>,
+    /// those of the values that have the operand, of which one entity can have several
+    pub(crate) amounts: Vec<usize>,
 }
 
-/// The keys of one entity in a template.
-pub(crate) type Recipient<Variable> = Vec<Key<Variable>>;
+/// A form or a map that passes an operand to an entity.
+pub(super) struct Passing<'f> {
+    /// `None` for a map without `:db/id`
+    entity: Option<&'f Edn>,
+    entries: &'f [(Edn, Edn)],
+    amounts: Vec<&'f Edn>,
+}
 
 /// Whether a variable or a constant has one of the operands in question.
 type IsOperand<'a> = &'a dyn Fn(&Edn) -> bool;
@@ -53,17 +61,15 @@ impl DataFlow<'_> {
         states.any(|state| own.visited.contains(&state))
     }
 
-    /// The entities to which `forms` pass one of `given`, or a value computed from it.
-    /// `given` are the `operands` of an update of `attribute` other than its old value. `row` has the variables of the
-    /// template.
-    pub(super) fn recipients(
+    /// The parts of `forms` that pass on one of `given`, or a value computed from it. `given` are the `operands` of an
+    /// update of `attribute` other than its old value.
+    pub(super) fn passings<'f>(
         &self,
-        forms: &[Edn],
-        row: &[Symbol],
+        forms: &'f [Edn],
         operands: &Operands<'_>,
         attribute: Option<&Keyword>,
         given: &[&Symbol],
-    ) -> Vec<Recipient<Symbol>> {
+    ) -> Vec<Passing<'f>> {
         let mut amounts = Vec::from_iter(self.derivations_of(operands).flat_map(|it| &it.numbers));
         // That is the step of a counter, and says nothing about another 1 in the template.
         amounts.retain(|number| !matches!(number.node, Node::Long(-1..=1)));
@@ -73,32 +79,49 @@ impl DataFlow<'_> {
             self.carries(var, given, &mut Vec::new()) && !self.depends_on_state(var, operands, attribute)
         };
         let mut found = Vec::new();
-        forms.iter().for_each(|form| add_recipients(form, &is_operand, &mut found));
-        for key in found.iter_mut().flatten() {
-            // A variable of `:new` is not part of a row, and stands for another entity in each.
-            if key.variables.iter().any(|var| !row.contains(var) && self.param_of(var).is_none()) {
-                key.variables = row.to_vec();
-            }
-            for var in &key.variables.clone() {
-                let mut own = Operands::default();
-                self.trace(var, &[], &mut own);
-                key.variables.extend(own.sources.into_iter().chain(self.list_positions(var)).cloned());
-            }
-        }
+        forms.iter().for_each(|form| add_passings(form, &is_operand, &mut found));
         found
     }
 
-    /// Whether `var` is one of `given`, or is computed from one. The elements of a list are not: `(range ?n)` does not
-    /// pass `?n` on.
+    /// Adds the variables that the result needs to `columns`. `row` has those of the template.
+    pub(super) fn recipient(
+        &self,
+        passing: &Passing<'_>,
+        row: &[Symbol],
+        columns: &mut Vec<Symbol>,
+    ) -> Recipient {
+        let mut columns_of = |mut vars: Vec<Symbol>| {
+            // A variable of `:new` is not part of a row, and stands for another entity in each.
+            if vars.iter().any(|var| !row.contains(var) && self.param_of(var).is_none()) {
+                vars = row.to_vec();
+            }
+            let mut found = Vec::new();
+            for var in &vars {
+                let mut own = Operands::default();
+                self.trace(var, &[], &mut own);
+                let origins = own.sources.into_iter().chain(self.list_positions(var));
+                found.extend(origins.chain([var]).map(|var| column_of(var, columns)));
+            }
+            found
+        };
+        // So does a map without `:db/id`.
+        let entity = columns_of(passing.entity.map_or_else(|| row.to_vec(), variables_of));
+        let amounts = columns_of(passing.amounts.iter().flat_map(|amount| variables_of(amount)).collect());
+        let key =
+            |(key, value): &(Edn, Edn)| Some((key.as_keyword()?.clone(), columns_of(variables_of(value))));
+        Recipient { entity, keys: passing.entries.iter().filter_map(key).collect(), amounts }
+    }
+
+    /// Whether `var` is one of `given`, or is computed from one. `(range ?n)` only numbers rows, and does not pass `?n` on.
     fn carries<'s>(&'s self, var: &'s Symbol, given: &[&Symbol], visited: &mut Vec<&'s Symbol>) -> bool {
         if given.contains(&var) {
             return true;
         }
-        if visited.contains(&var) || self.position_of(var).is_some() || self.param_of(var).is_some() {
+        if visited.contains(&var) || self.param_of(var).is_some() {
             return false;
         }
         visited.push(var);
-        let steps = self.derivations.iter().filter(|step| step.outputs.contains(var));
+        let steps = self.derivations.iter().filter(|step| step.outputs.contains(var) && !step.is_range);
         steps.flat_map(|step| &step.inputs).any(|input| self.carries(input, given, visited))
     }
 
@@ -107,58 +130,42 @@ impl DataFlow<'_> {
     }
 }
 
-fn add_recipients(form: &Edn, is_operand: IsOperand<'_>, found: &mut Vec<Recipient<Symbol>>) {
+fn add_passings<'f>(form: &'f Edn, is_operand: IsOperand<'_>, found: &mut Vec<Passing<'f>>) {
     let Some([operation, arguments @ ..]) = form.as_seq() else {
-        return add_of_maps(form, &[], is_operand, found);
+        return add_of_maps(form, is_operand, found);
     };
-    let name = operation.as_keyword().map_or("", Keyword::as_str);
-    let entity = match (name, arguments) {
-        _ if is_nested_call(form) && has_operand(form, is_operand) => form,
-        ("db/add" | "db/cas" | "db.fn/cas" | "db/patch", [entity, .., value])
-            if has_operand(value, is_operand) =>
-        {
-            entity
-        }
+    let (entity, amount) = match (operation.as_keyword().map_or("", Keyword::as_str), arguments) {
+        _ if is_nested_call(form) => (form, form),
+        ("db/add" | "db/cas" | "db.fn/cas" | "db/patch", [entity, .., value]) => (entity, value),
         _ => return,
     };
-    found.push(vec![Key { attribute: None, variables: variables_of(entity) }]);
+    if has_operand(amount, is_operand) {
+        found.push(Passing { entity: Some(entity), entries: &[], amounts: vec![amount] });
+    }
 }
 
-/// Without `:db/id`, the entities of a map are told apart by its `owners`, which are the maps around it, and by all its
-/// values except the entities that it describes in turn.
-fn add_of_maps(
-    form: &Edn,
-    owners: &[Recipient<Symbol>],
-    is_operand: IsOperand<'_>,
-    found: &mut Vec<Recipient<Symbol>>,
-) {
+fn add_of_maps<'f>(form: &'f Edn, is_operand: IsOperand<'_>, found: &mut Vec<Passing<'f>>) {
     let Some(entries) = form.as_map() else {
         let items = form.as_seq().unwrap_or_default();
-        return items.iter().for_each(|item| add_of_maps(item, owners, is_operand, found));
+        return items.iter().for_each(|item| add_of_maps(item, is_operand, found));
     };
-    let (nested, own): (Vec<_>, Vec<_>) = entries.iter().partition(|(_, value)| describes_entity(value));
-    let key_of = |(attribute, value): &&(Edn, Edn)| Key {
-        attribute: attribute.as_keyword().cloned(),
-        variables: variables_of(value),
-    };
-    let (id, values): (Vec<_>, Vec<_>) =
-        own.iter().partition(|(key, _)| key.as_keyword().is_some_and(|key| key.as_str() == "db/id"));
-    let identity = match id.first() {
-        Some(id) => vec![vec![key_of(id)]],
-        None => [owners, &[values.iter().map(key_of).collect()]].concat(),
-    };
-    for (_, value) in nested {
-        add_of_maps(value, &identity, is_operand, found);
+    let mut passing = Passing { entity: None, entries, amounts: Vec::new() };
+    for (key, value) in entries {
+        if key.as_keyword().is_some_and(|key| key.as_str() == "db/id") {
+            passing.entity = Some(value);
+        } else if has_map(value) {
+            add_of_maps(value, is_operand, found);
+        } else if has_operand(value, is_operand) {
+            passing.amounts.push(value);
+        }
     }
-    if values.iter().any(|(_, value)| has_operand(value, is_operand)) {
-        found.extend(identity);
+    if !passing.amounts.is_empty() {
+        found.push(passing);
     }
 }
 
-/// A single map with one entry is only a reference.
-fn describes_entity(form: &Edn) -> bool {
-    form.as_map().is_some_and(|entries| entries.len() > 1)
-        || form.as_seq().unwrap_or_default().iter().any(|item| item.as_map().is_some())
+fn has_map(form: &Edn) -> bool {
+    form.as_map().is_some() || form.as_seq().unwrap_or_default().iter().any(has_map)
 }
 
 fn has_operand(form: &Edn, is_operand: IsOperand<'_>) -> bool {
