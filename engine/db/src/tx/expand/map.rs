@@ -7,7 +7,7 @@ use super::place::{key_ident, reversed};
 use crate::Result;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
-use crate::identify::show;
+use crate::identify::{attribute_named, show};
 use crate::schema::{Attribute, Cardinality, Unique};
 use crate::tx::op::{Object, Subject};
 use crate::tx::paths::Step;
@@ -85,6 +85,7 @@ impl<'a> Expander<'a> {
         match &value.node {
             Node::Set(values) => self.several(subject, attribute, values),
             Node::Vector(values) | Node::List(values) if attribute.cardinality == Cardinality::Many => {
+                self.check_wrapped(attribute, values).map_err(|error| error.at(value.span))?;
                 self.several(subject, attribute, values)
             }
             _ => self.one(subject, attribute, value),
@@ -110,6 +111,23 @@ impl<'a> Expander<'a> {
                 Ok(())
             },
         )
+    }
+
+    /// Rejects a bare lookup ref whose value is also an id or an ident, because both parts would be valid references.
+    fn check_wrapped(&self, attribute: &Attribute, values: &[Edn]) -> Result<()> {
+        let [key, value @ Edn { node: Node::Long(0..) | Node::Keyword(_), .. }] = values else {
+            return Ok(());
+        };
+        match self.unwrapped(attribute, values) {
+            Some(hint) if attribute_named(self.db, value).is_err() => {
+                let message = format!(
+                    "{} takes a list of references, but [{key} {value}] is a lookup ref",
+                    attribute.ident
+                );
+                Err(Error::new(Code::NotAnEntity, message).with("attribute", &attribute.ident).hint(hint))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A hint for a lookup ref that was given directly instead of inside a list of references.
