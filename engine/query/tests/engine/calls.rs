@@ -109,8 +109,12 @@ const FUNCTIONS: &str = r#"[
   :db/fn {:params [?from ?no ?total [?item ...]] :where [[?from :account/balance ?a] [(- ?a ?total) ?a2]]
           :tx [[:db/add ?from :account/balance ?a2] {:account/no ?no :line/amount ?total :account/payees ?item}]}}
  {:db/ident :f/number-block
-  :db/fn {:params [?counter ?size] :where [[?counter :account/balance ?n] [(+ ?n ?size) ?next] [(range ?size) [?i ...]]]
-          :tx [[:db/add ?counter :account/balance ?next] {:line/account ?counter :line/amount ?i}]}}
+  :db/fn {:params [?counter ?size]
+          :where [[?counter :account/balance ?n] [(+ ?n ?size) ?next] [(range ?size) [?i ...]] [(+ ?n ?i) ?number]]
+          :tx [[:db/add ?counter :account/balance ?next] {:line/account ?counter :line/amount ?number}]}}
+ {:db/ident :f/give-tickets
+  :db/fn {:params [?from [?to ...] ?x] :where [[?from :account/balance ?a] [(- ?a ?x) ?a2] [(range ?x) [?i ...]]]
+          :tx [[:db/add ?from :account/balance ?a2] {:line/account ?to :line/amount ?i}]}}
  {:db/ident :f/add-to-each :db/fn {:params [[?to ...] ?x] :tx [[:f/add ?to ?x]]}}
  {:db/ident :f/share
   :db/fn {:params [?from ?all ?pot] :where [[(count ?all) ?n] [(quot ?pot ?n) ?x] [(- ?pot) ?debit]]
@@ -327,6 +331,7 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/pay-by-pairs 1 [2 3] 30]",
         "[:f/pay-by-computed-lines 1 7 30 [{:line/account 2} {:line/account 3}]]",
         "[:f/pay-new-accounts 1 [7 8] 30]",
+        "[:f/give-tickets 1 [2 3] 2]",
     ] {
         assert_eq!(rejection(&db, forms).code().as_str(), "CALL_CONFLICT", "{forms}");
     }
@@ -350,6 +355,24 @@ fn rows_are_told_apart_when_they_pass_their_operands_on() {
         "[:f/share 1 [2 3] 60]",
     ] {
         commit(&db.fork(), &format!("[{forms}]"));
+    }
+}
+
+#[test]
+fn a_lookup_ref_is_not_stored_as_two_references() {
+    let db = bank();
+    for forms in [
+        "{:db/id 1 :account/payees [:account/no 2]}",
+        "{:db/id 1 :account/payees [:db/ident :f/add]}",
+        "[:db/patch 1 {:account/payees [:account/no 2]}]",
+        "[:f/check-out-by-ids 1 7 30 [[:account/no 2]]]",
+    ] {
+        let error = rejection(&db, forms);
+        assert_eq!(error.code().as_str(), "NOT_AN_ENTITY", "{forms}");
+        assert!(error.hint_text().is_some_and(|hint| hint.contains("write [[:")), "{error}");
+    }
+    for payees in ["[[:account/no 2]]", "[:account/no :account/balance]", "#{:account/no 2}"] {
+        commit(&db.fork(), &format!("[{{:db/id 1 :account/payees {payees}}}]"));
     }
 }
 

@@ -65,7 +65,6 @@ struct Derivation {
     numbers: Vec<Edn>,
     /// whether it is a subquery that adds up or counts its rows
     is_sum: bool,
-    is_range: bool,
     /// a superset of the attributes that it reads, in which `None` stands for all
     attributes: Vec<Option<Keyword>>,
 }
@@ -132,7 +131,6 @@ impl<'a> DataFlow<'a> {
                 position: None,
                 numbers: Vec::new(),
                 is_sum: false,
-                is_range: false,
                 attributes,
             });
         }
@@ -172,7 +170,6 @@ impl<'a> DataFlow<'a> {
             position,
             numbers: parts.iter().filter(|part| is_number(part)).cloned().collect(),
             is_sum: parts.first().is_some_and(|name| is_symbol(name, "q")) && has_sum(call),
-            is_range: parts.first().is_some_and(|name| is_symbol(name, "range")),
             attributes: attributes_in(&Edn::vector(vec![call.clone()]), rules.filter(|_| takes_rules)),
         });
     }

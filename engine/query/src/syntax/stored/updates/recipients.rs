@@ -75,8 +75,11 @@ impl DataFlow<'_> {
         amounts.retain(|number| !matches!(number.node, Node::Long(-1..=1)));
         let is_operand = |form: &Edn| {
             let Some(var) = variable(form) else { return amounts.contains(&form) };
+            let mut own = Operands::default();
+            self.trace(var, &[], &mut own);
             // The rows of a counter do share its value, as the lines of an order share its number.
-            self.carries(var, given, &mut Vec::new()) && !self.depends_on_state(var, operands, attribute)
+            own.visited.iter().any(|it| given.contains(it))
+                && !self.depends_on_state(var, operands, attribute)
         };
         let mut found = Vec::new();
         forms.iter().for_each(|form| add_passings(form, &is_operand, &mut found));
@@ -110,19 +113,6 @@ impl DataFlow<'_> {
         let key =
             |(key, value): &(Edn, Edn)| Some((key.as_keyword()?.clone(), columns_of(variables_of(value))));
         Recipient { entity, keys: passing.entries.iter().filter_map(key).collect(), amounts }
-    }
-
-    /// Whether `var` is one of `given`, or is computed from one. `(range ?n)` only numbers rows, and does not pass `?n` on.
-    fn carries<'s>(&'s self, var: &'s Symbol, given: &[&Symbol], visited: &mut Vec<&'s Symbol>) -> bool {
-        if given.contains(&var) {
-            return true;
-        }
-        if visited.contains(&var) || self.param_of(var).is_some() {
-            return false;
-        }
-        visited.push(var);
-        let steps = self.derivations.iter().filter(|step| step.outputs.contains(var) && !step.is_range);
-        steps.flat_map(|step| &step.inputs).any(|input| self.carries(input, given, visited))
     }
 
     fn derivations_of(&self, operands: &Operands<'_>) -> impl Iterator<Item = &Derivation> {
