@@ -118,10 +118,16 @@ def test_an_update_under_load_fails_no_call(cluster: Cluster) -> None:
 
     load = threading.Thread(target=write)
     load.start()
-    objects = render({"transactor": {"config": {"index": {"threshold_bytes": 1 << 20}}}, "logLevel": "warn"})
-    cluster.apply(objects)
-    done.set()
-    load.join()
+    try:
+        # The number of writes during one update depends on the machine, so it is repeated until there are enough.
+        for mebibytes in range(1, 9):
+            index = {"threshold_bytes": mebibytes << 20}
+            cluster.apply(render({"transactor": {"config": {"index": index}}, "logLevel": "warn"}))
+            if len(outcomes) > 3:
+                break
+    finally:
+        done.set()
+        load.join()
     assert len(outcomes) > 3
     assert not [outcome for outcome in outcomes if outcome.startswith("FAILED")]
 
