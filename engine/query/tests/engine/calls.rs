@@ -364,6 +364,9 @@ fn a_lookup_ref_is_not_stored_as_two_references() {
     for forms in [
         "{:db/id 1 :account/payees [:account/no 2]}",
         "{:db/id 1 :account/payees [:db/ident :f/add]}",
+        r#"{:db/id 1 :account/payees [":account/no" 2]}"#,
+        r#"{:db/id 1 :account/payees [":db/ident" ":f/add"]}"#,
+        "{:db/id 1 :account/payees [account/no 2]}",
         "[:db/patch 1 {:account/payees [:account/no 2]}]",
         "[:f/check-out-by-ids 1 7 30 [[:account/no 2]]]",
     ] {

@@ -7,7 +7,7 @@ use super::place::{key_ident, reversed};
 use crate::Result;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
-use crate::identify::{attribute_named, show};
+use crate::identify::{attribute_named, keyword, show};
 use crate::schema::{Attribute, Cardinality, Unique};
 use crate::tx::op::{Object, Subject};
 use crate::tx::paths::Step;
@@ -115,11 +115,10 @@ impl<'a> Expander<'a> {
 
     /// Rejects a bare lookup ref whose value is also an id or an ident, because both parts would be valid references.
     fn check_wrapped(&self, attribute: &Attribute, values: &[Edn]) -> Result<()> {
-        let [key, value @ Edn { node: Node::Long(0..) | Node::Keyword(_), .. }] = values else {
-            return Ok(());
-        };
+        let [key, value] = values else { return Ok(()) };
+        let is_reference = || matches!(value.node, Node::Long(0..)) || keyword(value).is_some();
         match self.unwrapped(attribute, values) {
-            Some(hint) if attribute_named(self.db, value).is_err() => {
+            Some(hint) if is_reference() && attribute_named(self.db, value).is_err() => {
                 let message = format!(
                     "{} takes a list of references, but [{key} {value}] is a lookup ref",
                     attribute.ident
@@ -133,7 +132,7 @@ impl<'a> Expander<'a> {
     /// A hint for a lookup ref that was given directly instead of inside a list of references.
     fn unwrapped(&self, attribute: &Attribute, values: &[Edn]) -> Option<String> {
         let [key, value] = values else { return None };
-        let named = self.schema.attribute_of(key.as_keyword()?)?;
+        let named = self.schema.attribute_of(&keyword(key)?)?;
         let meant = attribute.is_ref() && named.unique.is_some();
         meant.then(|| lookup_ref_in_list(named, &show(value)))
     }
