@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from chart import Object, Objects, render
+from launcher import wait_for
 from pods import Cluster, needs_pods
 from shop import transact
 
@@ -105,7 +106,7 @@ def test_a_member_that_loses_its_volume_is_filled_again(cluster: Cluster) -> Non
     cluster.expect_voters(3)
 
 
-def test_an_update_under_load_fails_no_call(cluster: Cluster) -> None:
+def test_an_update_under_load_fails_no_call(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     done, outcomes = threading.Event(), list[str]()
     pod = cluster.objects.one("Pod", "annals-test")
 
@@ -116,15 +117,18 @@ def test_an_update_under_load_fails_no_call(cluster: Cluster) -> None:
             except AssertionError as error:
                 outcomes.append(f"FAILED {error}")
 
+    def settle_and_await_a_write() -> None:
+        Cluster.settle(cluster)
+        seen = len(outcomes)
+        wait_for("another write ends", lambda: len(outcomes) > seen)
+
+    # A write ends after each step of the update, however slow the writer is next to the servers.
+    monkeypatch.setattr(cluster, "settle", settle_and_await_a_write)
+    objects = render({"transactor": {"config": {"index": {"threshold_bytes": 1 << 20}}}, "logLevel": "warn"})
     load = threading.Thread(target=write)
     load.start()
     try:
-        # The number of writes during one update depends on the machine, so it is repeated until there are enough.
-        for mebibytes in range(1, 9):
-            index = {"threshold_bytes": mebibytes << 20}
-            cluster.apply(render({"transactor": {"config": {"index": index}}, "logLevel": "warn"}))
-            if len(outcomes) > 3:
-                break
+        cluster.apply(objects)
     finally:
         done.set()
         load.join()
