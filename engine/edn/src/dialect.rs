@@ -4,7 +4,7 @@
 ///
 /// A front end sets it, and no client can. It covers only the text of the request: stored functions, the transaction data
 /// that they return, entity specs and policies are always native.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Dialect {
     /// The rules of Annals.
     #[default]

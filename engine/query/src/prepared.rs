@@ -8,6 +8,7 @@ pub mod answer;
 mod argument_shape;
 pub(crate) mod bind;
 pub(crate) mod bounded_page;
+pub(crate) mod dialects;
 pub(crate) mod nested_queries;
 mod paging;
 pub(crate) mod plan_cache;
@@ -23,7 +24,7 @@ use std::sync::{Arc, OnceLock};
 
 use annals_db::segment::Reads;
 use annals_db::unless_missed;
-use annals_edn::{Code, Edn, Error, Node as Form, Span};
+use annals_edn::{Code, Dialect, Edn, Error, Node as Form, Span};
 
 use crate::explain::{Actual, Explain, Explanation, Inner, Planned};
 use crate::plan::logical::point_query::is_point;
@@ -31,6 +32,7 @@ use crate::plan::logical::{Call, CallArg, LogicalPlan};
 use crate::plan::result_order::WantedOrder;
 use crate::plan::search::SeededChoices;
 use crate::prepared::argument_shape::{ArgumentShape, has_shape, shapes};
+use crate::prepared::dialects::Dialects;
 use crate::prepared::nested_queries::NestedQueryRunner;
 use crate::prepared::planning::Plans;
 use crate::result::rows::{Position, Rows, RowsStart};
@@ -56,6 +58,7 @@ pub struct Prepared {
     shapes: Vec<ArgumentShape>,
     /// the stored functions that it calls, each with the index of the database argument that defines it
     stored: Vec<(usize, annals_db::Function)>,
+    dialects: Dialects,
     /// its plans and nested queries
     plans: Plans,
     /// it is a point query, which needs only one plan
@@ -75,7 +78,8 @@ pub struct Prepared {
 }
 
 annals_db::thread_safe! {
-    Prepared: checked, logic, shapes, stored, plans, point, resources, fixed_bytes, bounded, page, checks, annotation
+    Prepared: checked, logic, shapes, stored, dialects, plans, point, resources, fixed_bytes, bounded, page, checks,
+    annotation
 }
 
 impl Prepared {
@@ -84,12 +88,24 @@ impl Prepared {
     /// # Errors
     /// Any error that can be detected before execution, with a span and a hint.
     pub fn new(query: &Edn, args: &[Argument]) -> Result<Prepared, Error> {
-        let prepared = unless_missed(Prepared::of(parsed(query, args)?, args))?;
+        Prepared::with_dialect(query, args, Dialect::Native)
+    }
+
+    /// As [`Prepared::new`], for a query in `dialect`.
+    ///
+    /// # Errors
+    /// The same as [`Prepared::new`].
+    pub fn with_dialect(query: &Edn, args: &[Argument], dialect: Dialect) -> Result<Prepared, Error> {
+        Prepared::with_dialects(query, args, Dialects::new(dialect))
+    }
+
+    fn with_dialects(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Prepared, Error> {
+        let prepared = unless_missed(Prepared::of(parsed(query, args, dialects)?, args))?;
         Ok(Prepared { fixed_bytes: prepared.fixed_bytes + size::compiled_bytes(query), ..prepared })
     }
 
     fn of(parsed: Parsed, args: &[Argument]) -> Result<Prepared, Error> {
-        let Parsed { query: parsed, rules, stored, depends_on_facts, counts } = parsed;
+        let Parsed { query: parsed, rules, stored, dialects, depends_on_facts, counts } = parsed;
         let shape = |argument: &Argument| match argument {
             Argument::Db(db) => InputShape::Db(db.schema().clone()),
             _ => InputShape::Data,
@@ -125,6 +141,7 @@ impl Prepared {
             logic,
             shapes,
             stored,
+            dialects,
             plans: Plans::new(false),
             point,
             resources: None,
@@ -289,7 +306,7 @@ impl Prepared {
         let bound = bind::sketch(&self.checked, &self.logic, args)?;
         let (plan, cached) = self.planned_for_display(&bound, QueryCtx { timer, ..QueryCtx::default() })?;
         let planned = timer.map(|timer| Planned { cached, nanos: timer.elapsed().saturating_sub(started) });
-        let nested = |call: &Call| nested(&self.checked.query, call, &bound, args);
+        let nested = |call: &Call| nested(self, call, &bound, args);
         let explain = Explain::new(&self.checked, self.logic_of(&bound), &plan.plan, None, &nested);
         Ok(Explanation { planned, ..explain.explanation() })
     }
@@ -359,7 +376,8 @@ impl Prepared {
         position: Option<&Position>,
     ) -> Rows<'a> {
         let cell = self.plans.nested(&bound.sources).clone();
-        let nested = Box::new(NestedQueryRunner::new(ctx, cell, self.resources.clone()));
+        let nested =
+            Box::new(NestedQueryRunner::new(ctx, cell, self.dialects.clone(), self.resources.clone()));
         let (checked, logic, resources) = (&self.checked, self.logic_of(&bound), self.resources.clone());
         Rows::new(RowsStart { checked, logic, plan, bound, args, ctx, nested, resources, position })
     }
@@ -389,8 +407,10 @@ pub fn annotation<T: Any + Send + Sync + UnwindSafe + RefUnwindSafe>(
 }
 
 /// The plan of the nested query in `call`, based on the arguments that are known before execution.
-fn nested(query: &Query, call: &Call, bound: &BoundArguments<'_>, args: &[Argument]) -> Vec<Inner> {
+fn nested(outer: &Prepared, call: &Call, bound: &BoundArguments<'_>, args: &[Argument]) -> Vec<Inner> {
     let Some(CallArg::Form(form)) = call.args.first() else { return Vec::new() };
+    let query = &outer.checked.query;
+    let dialects = outer.dialects.of_nested(form);
     let unknown = || Argument::Data(Datum::Nil);
     let argument = |arg: &CallArg| match arg {
         CallArg::Var(var) => {
@@ -406,12 +426,12 @@ fn nested(query: &Query, call: &Call, bound: &BoundArguments<'_>, args: &[Argume
     let varying: Vec<usize> = (0..args.len()).filter(varies).collect();
     let at_once = match varying.is_empty() {
         true => Ok(None),
-        false => Prepared::over_rows(form, &args, &varying),
+        false => Prepared::over_rows(form, &args, dialects.clone(), &varying),
     };
     let (prepared, label) = match at_once {
         Ok(Some((prepared, _))) => (Ok(prepared), "query, once for all rows"),
-        _ if varying.is_empty() => (Prepared::new(form, &args), "query, once"),
-        _ => (Prepared::new(form, &args), "query, once for each question"),
+        _ if varying.is_empty() => (Prepared::with_dialects(form, &args, dialects), "query, once"),
+        _ => (Prepared::with_dialects(form, &args, dialects), "query, once for each question"),
     };
     // Errors in the nested query are reported if and when it runs.
     let explained = prepared.and_then(|prepared| prepared.explain(&args, None));
@@ -425,12 +445,13 @@ struct Parsed {
     query: Query,
     rules: Option<Edn>,
     stored: Vec<(usize, annals_db::Function)>,
+    dialects: Dialects,
     /// as [`Linked::depends_on_facts`]
     depends_on_facts: bool,
     counts: paging::Counts,
 }
 
-fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
+fn parsed(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Parsed, Error> {
     let held;
     let form = match &query.node {
         Form::Str(text) => {
@@ -463,9 +484,10 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
         None => whole(spelled.as_ref().unwrap_or(form))?,
     };
     Ok(Parsed {
-        query,
+        query: Query { dialect: dialects.own, ..query },
         rules,
         stored: stored.unwrap_or_default(),
+        dialects,
         depends_on_facts,
         counts: counts.unwrap_or_default(),
     })

@@ -131,7 +131,7 @@ impl Prepared {
         order: WantedOrder,
         last: &Argument,
     ) -> Result<Prepared, Error> {
-        let mut parsed = parsed(&read_one(text)?, args)?;
+        let mut parsed = parsed(&read_one(text)?, args, self.dialects.clone())?;
         let (query, at) = (&mut parsed.query, At::default());
         let end = VarId(query.vars.len() as u32);
         query.vars.push(Var { name: Symbol::new("?end-of-page") });

@@ -22,6 +22,7 @@ use crate::batches::nils::is_nil;
 use crate::functions::{Evaluated, Nested, Operand, stops};
 use crate::optimizations::Optimization;
 use crate::prepared::Prepared;
+use crate::prepared::dialects::Dialects;
 use crate::prepared::planning::Plans;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
 use crate::result::rows::complete::with_all_rows;
@@ -81,6 +82,8 @@ impl NestedCell {
 pub(crate) struct NestedQueryRunner<'a> {
     ctx: QueryCtx<'a>,
     prepared: Arc<NestedCell>,
+    /// those of the outer query
+    dialects: Dialects,
     resources: Option<Arc<Resources>>,
     /// the cached results of each call
     known: RefCell<Vec<CallCache>>,
@@ -120,11 +123,13 @@ impl<'a> NestedQueryRunner<'a> {
     pub(crate) fn new(
         ctx: QueryCtx<'a>,
         prepared: Arc<NestedCell>,
+        dialects: Dialects,
         resources: Option<Arc<Resources>>,
     ) -> NestedQueryRunner<'a> {
         NestedQueryRunner {
             ctx,
             prepared,
+            dialects,
             resources,
             known: RefCell::default(),
             runs: RefCell::default(),
@@ -157,7 +162,12 @@ impl NestedQueries for NestedQueryRunner<'_> {
     }
 
     fn fork(&self) -> Box<dyn NestedQueries + '_> {
-        Box::new(NestedQueryRunner::new(self.ctx, self.prepared.clone(), self.resources.clone()))
+        Box::new(NestedQueryRunner::new(
+            self.ctx,
+            self.prepared.clone(),
+            self.dialects.clone(),
+            self.resources.clone(),
+        ))
     }
 }
 
@@ -327,7 +337,9 @@ impl NestedQueryRunner<'_> {
             return Ok(None);
         }
         let adopt = |prepared| self.adopt(prepared);
-        let new = || outside_attempt(|| AtOnce::new(asked.query, asked.args, &args, adopt));
+        let new = || {
+            outside_attempt(|| AtOnce::new(asked.query, &kept.prepared.dialects, asked.args, &args, adopt))
+        };
         let (known, other) = (kept.note.at_once.get_or_init(new), OnceLock::new());
         let at_once = if known.is_for(asked.args) { known } else { other.get_or_init(new) };
         let questions = at_once.input(columns(asked.args).map(|column| column.gather(asked.rows)).collect());
@@ -353,7 +365,7 @@ impl NestedQueryRunner<'_> {
     fn prepared(&self, query: &Edn, args: &[Argument]) -> Result<Arc<PreparedWithNote<NestedQuery>>, Error> {
         let prepare = || {
             let note = NestedQuery { form: query.clone(), at_once: OnceLock::new() };
-            let prepared = Prepared::new(query, args)?;
+            let prepared = Prepared::with_dialects(query, args, self.dialects.of_nested(query))?;
             let computed_rules = |(input, arg): (&Input, &Argument)| match (input, arg) {
                 (Input::Rules(_), Argument::Data(rules)) => Some(rules.to_edn()).filter(mentions_construct),
                 _ => None,

@@ -9,7 +9,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use annals_edn::{Edn, Span, Symbol};
+use annals_edn::{Dialect, Edn, Span, Symbol};
 
 use crate::functions::{Aggregate, Function};
 pub use crate::syntax::constructs::{GivenClause, OptionalClause, WindowClause};
@@ -73,6 +73,8 @@ pub struct Query {
     pub constants: Vec<Constant>,
     /// The rules passed for `%`. Empty until [`mod@crate::syntax::check`] has run.
     pub rules: Vec<Rule>,
+    /// How it is interpreted. The parser leaves it native.
+    pub dialect: Dialect,
 }
 
 /// The name of a variable. Variables with the same name in different scopes have separate entries.

@@ -10,6 +10,8 @@ mod calls;
 mod canonical;
 mod components;
 mod given;
+mod mistakes;
+mod multiplicity;
 pub(crate) mod nullable;
 mod safety;
 mod scopes;
@@ -22,7 +24,7 @@ pub(crate) use calls::visit;
 use std::sync::Arc;
 
 use annals_db::Schema;
-use annals_edn::{Edn, Error};
+use annals_edn::{Dialect, Edn, Error, Span};
 
 use crate::syntax::ast::{ConstId, OrderKey, Query, SourceId, VarId};
 pub use crate::values::identify::Role;
@@ -51,6 +53,17 @@ pub struct CheckedQuery {
     pub canonical: Vec<OrderKey>,
     /// for each source, whether it is a database
     pub databases: Vec<bool>,
+    /// The parts of its own text and its rules for which 0.3.0 can give another result.
+    pub departures: Vec<Departure>,
+}
+
+/// A part of a query for which 0.3.0 can give another result. A stored body with one must be installed again.
+#[derive(Clone, Debug)]
+pub struct Departure {
+    /// What is different, as a sentence without a full stop.
+    pub message: String,
+    /// The source location.
+    pub span: Span,
 }
 
 /// An input variable in its original and resolved forms. When inputs are bound, each value is resolved against the data
@@ -101,11 +114,16 @@ pub(crate) fn check_for_views(
     calls::resolve(&mut query, &names)?;
     components::find(&mut query)?;
     arguments::check_sources(&query, &databases)?;
-    scopes::resolve(&mut query)?;
+    let mut departures = Vec::new();
+    scopes::resolve(&mut query, &mut departures)?;
     safety::check(&query, &databases, recent)?;
+    if query.dialect == Dialect::Native {
+        mistakes::check(&mut query, inputs, &mut departures)?;
+        multiplicity::resolve(&mut query, inputs, &mut departures)?;
+    }
     nullable::add_tests(&mut query);
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);
     let identifiers = given::constants(&query, &databases, inputs);
-    Ok(CheckedQuery { query, given, identifiers, canonical, databases })
+    Ok(CheckedQuery { query, given, identifiers, canonical, databases, departures })
 }

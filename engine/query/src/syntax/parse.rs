@@ -13,7 +13,7 @@ pub(crate) mod rules;
 mod sections;
 pub(crate) mod sql;
 
-use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
+use annals_edn::{Code, Dialect, Edn, Error, Node, Span, Symbol};
 pub(crate) use clauses::free;
 pub(crate) use constructs::mentions_construct;
 pub(crate) use find::{STORED as STORED_AGGREGATE, fraction};
@@ -59,6 +59,7 @@ pub fn parse(form: &Edn) -> Result<Query, Error> {
         sources: names.sources,
         constants: names.constants,
         rules: Vec::new(),
+        dialect: Dialect::Native,
     })
 }
 
@@ -92,6 +93,7 @@ pub fn parse_inputs(form: &Edn) -> Result<Query, Error> {
         sources: names.sources,
         constants: names.constants,
         rules: Vec::new(),
+        dialect: Dialect::Native,
     })
 }
 

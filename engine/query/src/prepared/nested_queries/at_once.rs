@@ -19,6 +19,7 @@ use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace::Check;
 use crate::functions::Operand;
 use crate::optimizations::Optimization;
+use crate::prepared::dialects::Dialects;
 use crate::prepared::{Parsed, Prepared, bind, parsed};
 use crate::result::group::is_random;
 use crate::result::rows::Rows;
@@ -55,6 +56,7 @@ impl AtOnce {
     /// Prepares the batched form of `query`. `args` are the arguments of one row. `adopt` configures the result.
     pub(super) fn new(
         query: &Edn,
+        dialects: &Dialects,
         operands: &[Operand<'_>],
         args: &[Argument],
         adopt: impl FnOnce(Prepared) -> Prepared,
@@ -62,7 +64,8 @@ impl AtOnce {
         let (varying, scaled): (Vec<usize>, Vec<usize>) =
             (varying(operands).collect(), scaled(operands).collect());
         // Errors are reported when the query runs for a single row.
-        let prepared = Prepared::over_scaled_rows(query, &without(args, &varying), &varying, &scaled);
+        let prepared =
+            Prepared::over_scaled_rows(query, &without(args, &varying), dialects.clone(), &varying, &scaled);
         let (prepared, part) = prepared.ok().flatten().unzip();
         let prepared = prepared.map(adopt);
         AtOnce { prepared, varying, scaled, part: part.unwrap_or_default() }
@@ -178,19 +181,22 @@ impl Prepared {
     pub(crate) fn over_rows(
         query: &Edn,
         args: &[Argument],
+        dialects: Dialects,
         varying: &[usize],
     ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
-        Prepared::over_scaled_rows(query, args, varying, &[])
+        Prepared::over_scaled_rows(query, args, dialects, varying, &[])
     }
 
     /// As [`Prepared::over_rows`], where the arguments at the indexes `scaled` of `varying` have scales.
     fn over_scaled_rows(
         query: &Edn,
         args: &[Argument],
+        dialects: Dialects,
         varying: &[usize],
         scaled: &[usize],
     ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
-        let Parsed { query, rules, stored, depends_on_facts, counts } = parsed(query, args)?;
+        let Parsed { query, rules, stored, dialects, depends_on_facts, counts } =
+            parsed(query, args, dialects)?;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
         let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
@@ -198,7 +204,8 @@ impl Prepared {
         let Some(query) = taking_rows(query, varying, scaled).filter(|_| counts.is_empty()) else {
             return Ok(None);
         };
-        let prepared = Prepared::of(Parsed { query, rules, stored, depends_on_facts, counts }, args)?;
+        let prepared =
+            Prepared::of(Parsed { query, rules, stored, dialects, depends_on_facts, counts }, args)?;
         Ok(Some((prepared, part)))
     }
 

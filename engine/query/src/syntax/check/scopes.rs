@@ -13,7 +13,7 @@ use crate::syntax::parse::free;
 use crate::values::variable::VarSet;
 
 /// Completes the constructs of `query`, whose rule calls need not be resolved.
-pub(super) fn resolve(query: &mut Query) -> Result<(), Error> {
+pub(super) fn resolve(query: &mut Query, _: &mut Vec<super::Departure>) -> Result<(), Error> {
     if !query.has_constructs() {
         return Ok(());
     }

@@ -1,0 +1,10 @@
+//! To be written.
+
+use annals_edn::Error;
+
+use super::{Departure, InputShape};
+use crate::syntax::ast::Query;
+
+pub(super) fn check(_: &mut Query, _: &[InputShape], _: &mut Vec<Departure>) -> Result<(), Error> {
+    Ok(())
+}
