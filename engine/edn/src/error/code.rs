@@ -256,6 +256,18 @@ codes! {
         InvalidClause => "INVALID_CLAUSE",
             "A query clause is malformed.",
             "Check the reported position and follow the hint.";
+        AmbiguousAggregate => "AMBIGUOUS_AGGREGATE",
+            "An aggregate has two readings, because the query does not say which rows it counts.",
+            "The hint has the corrected text of each reading. Name what tells the rows apart in `:with`, or use `count-distinct`.";
+        TooManyRows => "TOO_MANY_ROWS",
+            "A query for one value or one tuple has found several.",
+            "Return all rows, or choose one with `:order-by` and `:limit 1`.";
+        IncomparableTypes => "INCOMPARABLE_TYPES",
+            "A query compares or matches values whose types decide the outcome, whatever the data is.",
+            "Write a value of the expected type, as the hint shows.";
+        UnjoinedVariable => "UNJOINED_VARIABLE",
+            "A variable or a clause is not joined with the rest of its query, so it would match anything.",
+            "Correct the spelling, or list the variable in the enclosing `or-join` or `not-join`. For a value that is not needed, write `_` or a name that starts with `?_`.";
         InvalidAggregate => "INVALID_AGGREGATE",
             "An aggregate is unknown or has the wrong arguments.",
             "Use one of the aggregates listed in docs/query-functions.md.";
@@ -292,6 +304,9 @@ codes! {
         FunctionFailed => "FUNCTION_FAILED",
             "A function could not be evaluated for its arguments.",
             "The message identifies the invalid argument. Add an earlier clause that filters out such rows.";
+        OutdatedFunction => "OUTDATED_FUNCTION",
+            "A stored function was installed before 0.4.0, and can have another result under the current rules for queries.",
+            "Review the part of its body that the message names, and install the function again. `annals doctor` lists all such functions.";
         InvalidFunction => "INVALID_FUNCTION",
             "The body of a stored function is invalid: it has an unknown key, or its query could never run.",
             "Correct the part identified in the message. See docs/functions.md for the grammar.";

@@ -92,7 +92,7 @@ impl Subquery {
             let names = calls::add_rules(&mut query, Some(rules)).ok()?;
             calls::limit(&query).and_then(|()| calls::resolve(&mut query, &names)).ok()?;
         }
-        scopes::resolve(&mut query).ok()?;
+        scopes::resolve(&mut query, &mut Vec::new()).ok()?;
         let Nullable { vars, inputs } = Analysis::of(&query)?.summary();
         let may_be_nil = |element: &FindElem| {
             vars.has(element.var())
