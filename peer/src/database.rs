@@ -235,7 +235,7 @@ impl Database {
     pub(crate) fn take_root(&self, base: Base, lineage: Lineage, prepared: Option<Adoption>) -> Result<()> {
         let held = self.newest();
         if held.db.basis().0 < base.t().0 {
-            let db = Db::open(base);
+            let db = Db::open(base).following(held.db.upgrade());
             self.attach_maintainer(&db);
             self.replace(db, lineage);
             held.db.detach_maintainer();

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use annals_db::segment::{Base, SegmentPort};
-use annals_db::{Db, Incarnation, Lineage};
+use annals_db::{Db, Incarnation, Lineage, Upgrade};
 use annals_edn::{Code, Error, Kind};
 use annals_store::CachedPort;
 use annals_store::{carry_over, tidy_among};
@@ -90,6 +90,8 @@ pub struct Databases {
     lost: Mutex<LostSegments>,
     /// `None` if readers maintain the databases themselves
     maintenance: Option<MaintenanceQueue>,
+    /// that of the cluster, which the feed reports
+    pub(crate) upgrade: Upgrade,
 }
 
 /// The outcome of an attempt to evict a database.
@@ -115,6 +117,7 @@ impl Databases {
             leases: Leases::default(),
             lost: Mutex::default(),
             maintenance: None,
+            upgrade: Upgrade::default(),
         }
     }
 
@@ -366,6 +369,7 @@ impl Databases {
             Some((base, lineage)) => (Db::open(base), lineage),
             None => (Db::empty(id, options), Lineage::default()),
         };
+        let db = db.following(&self.upgrade);
         self.add(Database::new(name, db, lineage).readable_from(if catches_up { floor } else { 0 }));
         Some(t)
     }

@@ -102,7 +102,7 @@ impl Feed {
         let (mut at, mut failures, mut backoff) = (own, 0, BACKOFF);
         let (mut reception, mut reads) =
             (Reception::new(self.databases.clone(), self.loading), JoinSet::new());
-        let mut rules = RuleReceiver::new(self.access.clone());
+        let mut rules = RuleReceiver::new(self.access.clone(), self.databases.upgrade.clone());
         while !self.stop.is_cancelled() {
             let endpoint = self.config.transactors[at].clone();
             let local = self.paths.local_feed.get();

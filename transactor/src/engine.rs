@@ -96,6 +96,20 @@ pub trait Engine: SegmentStore + 'static {
         None
     }
 
+    /// Called when the finalized cluster version is known, and when it may have changed.
+    fn set_cluster_version(&self, version: u32) {
+        let _ = version;
+    }
+
+    /// The names of the stored functions that must be installed again before the upgrade is finalized. May block.
+    ///
+    /// # Errors
+    /// Store errors.
+    fn outdated_functions(&self, value: &Self::Value) -> Result<Vec<String>, Error> {
+        let _ = value;
+        Ok(Vec::new())
+    }
+
     /// Returns an empty database at t 0.
     fn empty(&self, incarnation: Incarnation, options: Options) -> Self::Value;
 

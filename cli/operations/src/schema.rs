@@ -5,7 +5,7 @@
 //! lists what differs. [`steps`] derives the next transaction from that. [`migration`] repeats this until nothing is left, so it needs
 //! no record of its progress. It first does so speculatively, which finds invalid definitions, and [`blockers`] the data
 //! that violates a new constraint, before anything is written; a large file is checked in [`parts`]. [`backfill`] gives existing entities their composites,
-//! and [`types`] generates code.
+//! [`outdated`] finds the functions that must be installed again, and [`types`] generates code.
 
 pub(crate) mod backfill;
 pub(crate) mod blockers;
@@ -14,6 +14,7 @@ pub mod definition;
 pub mod file;
 pub mod installed;
 pub mod migration;
+pub mod outdated;
 pub(crate) mod parts;
 pub(crate) mod renames;
 pub(crate) mod steps;

@@ -28,6 +28,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod upgrade;
 
 use std::sync::Arc;
 
@@ -37,6 +38,7 @@ use crate::Result;
 use crate::datoms::id::T;
 pub use crate::datoms::identity::{Incarnation, Options, Point, View};
 use crate::datoms::range::{BATCH_ROWS, Columns, Direction, Range};
+use crate::datoms::upgrade::Upgrade;
 use crate::novelty::Tuning;
 use crate::reads::Recorder;
 pub use crate::scan::whole_attribute::{VisibleAttribute, VisibleAttribute as Dense};
@@ -92,7 +94,13 @@ impl Db {
     }
 
     pub(crate) fn empty_tuned(incarnation: Incarnation, options: Options, tuning: Tuning) -> Db {
-        let indexed = IndexedState { incarnation, options, base: None, retracted: Arc::default() };
+        let indexed = IndexedState {
+            incarnation,
+            options,
+            base: None,
+            retracted: Arc::default(),
+            upgrade: Upgrade::default(),
+        };
         Db {
             sources: Sources::new(indexed, SchemaHistory::bootstrap(), T(0), tuning),
             filters: None,

@@ -15,4 +15,5 @@ pub mod order;
 pub(crate) mod packed_column;
 pub mod range;
 pub mod split_mix;
+pub(crate) mod upgrade;
 pub mod value;

@@ -68,6 +68,7 @@ pub use datoms::decimal::{Decimal, DecimalColumn, nearest_double};
 pub use datoms::id_index::IdIndex;
 pub use datoms::identity::{Incarnation, Options, Point, View};
 pub use datoms::packed_column::PackedColumn;
+pub use datoms::upgrade::Upgrade;
 pub use id::{AttrId, EntityId, Partition, T};
 pub use lineage::Lineage;
 pub use notation::intended_literal;
@@ -88,7 +89,7 @@ pub use transaction::{TxBody, TxHead};
 pub use tx::REMOVE_COMPONENT;
 pub use tx::{
     Call, Computation, Context, Expansion, Fuel, Function, Functions, Guard, Limits, LogScans, NoFunctions,
-    Supervisor, Update, transact,
+    RuleChange, Supervisor, Update, transact,
 };
 pub use value::{Value, ValueRef, ValueType};
 

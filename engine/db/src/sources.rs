@@ -15,6 +15,7 @@ use crate::attribute_columns::Window;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, T};
 use crate::datoms::identity::{Incarnation, Options, View};
+use crate::datoms::upgrade::Upgrade;
 use crate::datoms::value::ValueType;
 use crate::novelty::{EventFlags, Layer, LayerView, Tuning};
 use crate::schema::{Cardinality, Schema, bootstrap};
@@ -44,6 +45,8 @@ pub(crate) struct IndexedState {
     pub(crate) base: Option<Base>,
     /// filled on demand, and passed on to the next root
     pub(crate) retracted: Arc<Mutex<RetractedIds>>,
+    /// passed on to the next root
+    pub(crate) upgrade: Upgrade,
 }
 
 impl IndexedState {

@@ -6,6 +6,7 @@
 //! linear in its size.
 
 mod ahead;
+mod bodies;
 mod calls;
 mod context;
 mod coverage;
@@ -49,7 +50,7 @@ pub use context::{Context, Supervisor};
 pub(crate) use excise::end_excised;
 use functions::Caller;
 pub use functions::{
-    Call, Computation, Expansion, Fuel, Function, Functions, NoFunctions, TempidLookup, Update,
+    Call, Computation, Expansion, Fuel, Function, Functions, NoFunctions, RuleChange, TempidLookup, Update,
 };
 pub use guard::{Guard, WritePredicate};
 pub use limits::Limits;
@@ -128,6 +129,7 @@ pub fn transact(db: &Db, tx_data: &Edn, context: &Context<'_>) -> Result<Arc<TxB
     }
     references::check((db, readable), altered.as_ref(), &body, &places, caller.guard.is_some())?;
     let body = Arc::new(body);
+    bodies::check(db, &body, &places, caller.functions)?;
     ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, caller)?;
     coverage::check(db, &body, directives.checked, &places, caller)?;
     calls.check(&calls::Evaluated {

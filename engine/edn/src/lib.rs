@@ -22,7 +22,7 @@ pub mod tree;
 mod warning;
 pub mod writer;
 
-pub use dialect::Dialect;
+pub use dialect::{Dialect, body_mark};
 pub use error::{Code, Error, Kind};
 pub use float::widened;
 pub use instant::days_from_civil;

@@ -40,6 +40,7 @@ pub use prepared::Prepared;
 pub use prepared::answer::{self, Shaper, answer};
 pub use prepared::bounded_page::bound_page;
 pub use prepared::prepared_cell::{PreparedCell, PreparedWithNote};
+pub use prepared::stored_rules::outdated_functions;
 pub use prepared::{annotation, query_warnings};
 pub use pull::entity::{self, Entity, Navigated, entities};
 pub use pull::run::PullBatches;

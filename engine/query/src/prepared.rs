@@ -16,6 +16,7 @@ mod planning;
 pub(crate) mod prepared_cell;
 mod shared_plans;
 pub(crate) mod size;
+pub(crate) mod stored_rules;
 
 use std::any::Any;
 use std::ops::RangeInclusive;
@@ -451,7 +452,7 @@ struct Parsed {
     counts: paging::Counts,
 }
 
-fn parsed(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Parsed, Error> {
+fn parsed(query: &Edn, args: &[Argument], mut dialects: Dialects) -> Result<Parsed, Error> {
     let held;
     let form = match &query.node {
         Form::Str(text) => {
@@ -477,6 +478,10 @@ fn parsed(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Parsed, 
         true => link(form, &mut rules, args)?,
         false => None,
     };
+    for ((at, function), body) in linked.iter().flat_map(|linked| linked.found.iter().zip(&linked.bodies)) {
+        let Argument::Db(db) = &args[*at] else { unreachable!("functions are found in a database") };
+        dialects.add_body(db, function, body.clone())?;
+    }
     let depends_on_facts = linked.as_ref().is_some_and(|linked| linked.depends_on_facts);
     let (spelled, stored) = linked.map(|linked| (linked.query, linked.found)).unzip();
     let query = match known {

@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use annals_db::Upgrade;
 use annals_edn::{Code, Error};
 use annals_server::auth::AccessControl;
 use annals_wire::v1;
@@ -16,6 +17,7 @@ use crate::Result;
 /// The receiving side of the rules, across subscriptions.
 pub(super) struct RuleReceiver {
     control: AccessControl,
+    upgrade: Upgrade,
     /// The installed rules, as they were received.
     installed: Option<v1::AccessRules>,
     /// The lowest revision that `control` accepts as new.
@@ -26,8 +28,8 @@ pub(super) struct RuleReceiver {
 }
 
 impl RuleReceiver {
-    pub(super) fn new(control: AccessControl) -> Self {
-        Self { control, installed: None, next_revision: 0, held_back: None, received: false }
+    pub(super) fn new(control: AccessControl, upgrade: Upgrade) -> Self {
+        Self { control, upgrade, installed: None, next_revision: 0, held_back: None, received: false }
     }
 
     /// Starts a new subscription.
@@ -74,6 +76,7 @@ impl RuleReceiver {
         let revision = rules.revision;
         // The revisions of another cluster may be lower.
         rules.revision = revision.max(self.next_revision);
+        self.upgrade.set_cluster_version(rules.cluster_version);
         self.control.install(&rules);
         self.next_revision = rules.revision + 1;
         self.installed = Some(v1::AccessRules { revision, ..rules });
@@ -104,7 +107,7 @@ mod tests {
 
     #[test]
     fn older_rules_are_installed_only_if_a_majority_confirms_them() {
-        let receiver = &mut RuleReceiver::new(AccessControl::default());
+        let receiver = &mut RuleReceiver::new(AccessControl::default(), Upgrade::default());
         assert_eq!(subscribe(receiver, &[rules(50, 1)], false).unwrap(), Some(1));
         assert_eq!(subscribe(receiver, &[rules(40, 2)], false).unwrap(), Some(1), "a lagging member");
         assert_eq!(subscribe(receiver, &[rules(40, 2), rules(50, 1)], true).unwrap(), Some(1));
@@ -115,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_transactor_without_rules_is_not_followed() {
-        let receiver = &mut RuleReceiver::new(AccessControl::default());
+        let receiver = &mut RuleReceiver::new(AccessControl::default(), Upgrade::default());
         assert_eq!(subscribe(receiver, &[rules(9, 1)], true).unwrap(), Some(1));
         assert_eq!(subscribe(receiver, &[], true).unwrap_err().code(), Code::ClusterVersion);
         assert_eq!(receiver.control.cluster_version(), 2);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use annals_db::segment::{Base, Hash};
 use annals_db::tx::recorded_principal;
-use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
+use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody, Upgrade};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_server::process::memory::{self, Reservation};
@@ -58,6 +58,7 @@ pub struct DbEngine {
     index_jobs: IndexJobs,
     maintenance: Maintenance,
     policies: Policies,
+    upgrade: Upgrade,
     warnings: HeldWarnings,
     function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
@@ -65,7 +66,7 @@ pub struct DbEngine {
 }
 
 annals_db::thread_safe! {
-    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies,
+    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies, upgrade,
     warnings, function_timeout, named
 }
 
@@ -82,6 +83,7 @@ impl Default for DbEngine {
             index_jobs: IndexJobs::default(),
             maintenance: Maintenance::default(),
             policies: Policies::default(),
+            upgrade: Upgrade::default(),
             warnings: HeldWarnings::default(),
             named: Mutex::default(),
             function_timeout: None,
@@ -199,15 +201,23 @@ impl Engine for DbEngine {
         self.function_timeout
     }
 
+    fn set_cluster_version(&self, version: u32) {
+        self.upgrade.set_cluster_version(version);
+    }
+
+    fn outdated_functions(&self, value: &Db) -> Result<Vec<String>, Error> {
+        Ok(annals_query::outdated_functions(value)?.iter().map(|(name, _)| name.to_string()).collect())
+    }
+
     fn empty(&self, incarnation: Incarnation, options: Options) -> Db {
-        Db::empty(incarnation, options)
+        Db::empty(incarnation, options).following(&self.upgrade)
     }
 
     fn open(&self, incarnation: Incarnation, _options: Options, root: &RootRef) -> Result<Db, Error> {
         let store = self.store()?;
         let (base, _) = store.open_root(incarnation, Hash(root.hash))?;
         self.tidy(store, &base);
-        Ok(Db::open(base))
+        Ok(Db::open(base).following(&self.upgrade))
     }
 
     fn apply(&self, value: &Db, body: &Bytes) -> Result<Db, Error> {
@@ -331,7 +341,7 @@ impl Engine for DbEngine {
     ) -> Result<Db, Error> {
         let base = self.published(incarnation, root)?;
         self.tidy(self.store()?, &base);
-        let value = Db::open(base);
+        let value = Db::open(base).following(&self.upgrade);
         self.register_root(incarnation, root, name)?;
         Ok(value)
     }

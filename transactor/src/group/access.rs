@@ -65,6 +65,7 @@ impl<E: Engine> GroupMember<E> {
         let mut revision = self.enforcement.revision.lock().expect("the revision lock is not poisoned");
         let rules = self.committed().rules();
         if revision.replace(rules.revision()) != Some(rules.revision()) {
+            self.parts().engine.set_cluster_version(rules.cluster_version());
             self.access().install(&rules.to_wire());
         }
     }

@@ -1,6 +1,6 @@
 //! Raises the cluster version at an operator's request. See docs/design/cluster-version.md.
 
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Error, counted};
 use annals_transport::auth::CLUSTER_VERSION;
 use annals_wire::v1;
 
@@ -9,11 +9,14 @@ use crate::group::GroupMember;
 use crate::machine::{CommandResult, FIRST_VERSION};
 use crate::raft::finalize_command;
 
+/// The number of outdated functions that an error names.
+const MAX_NAMED_FUNCTIONS: usize = 10;
+
 impl<E: Engine> GroupMember<E> {
     /// Raises the cluster version to the latest that this release supports. `status` polls all members. Idempotent.
     ///
     /// # Errors
-    /// `CLUSTER_VERSION` if a member is unreachable or a process is too old; `NOT_LEADER`, `UNKNOWN_OUTCOME`.
+    /// `CLUSTER_VERSION` if a member is unreachable or a process is too old; `OUTDATED_FUNCTION`; `NOT_LEADER`, `UNKNOWN_OUTCOME`.
     pub(crate) async fn finalize_upgrade(
         &self,
         status: impl Future<Output = v1::StatusResponse>,
@@ -23,12 +26,41 @@ impl<E: Engine> GroupMember<E> {
         let mut changed = false;
         if self.current_rules().await?.cluster_version() < CLUSTER_VERSION {
             check_support(&status.await)?;
+            self.check_functions().await?;
             let result = self.command(&finalize_command(CLUSTER_VERSION)).await?;
             changed = matches!(result, CommandResult::Rules { changed, .. } if changed.contains(&true));
             self.install_rules();
             tracing::info!(version = CLUSTER_VERSION, "upgrade finalized; older processes are rejected");
         }
         Ok(v1::FinalizeUpgradeResponse { cluster_version: CLUSTER_VERSION, changed })
+    }
+
+    /// # Errors
+    /// `OUTDATED_FUNCTION` if a call of some stored function would fail after the finalization; store errors.
+    async fn check_functions(&self) -> Result<(), Error> {
+        let (engine, databases) = (self.parts().engine.clone(), self.committed().all());
+        let find = move || {
+            let mut outdated = Vec::new();
+            for database in databases {
+                let names = engine.outdated_functions(&database.tip().value)?;
+                outdated.extend(names.iter().map(|name| format!("{name} in {}", database.name)));
+            }
+            Ok::<_, Error>(outdated)
+        };
+        let outdated = tokio::task::spawn_blocking(find).await.map_err(|panic| {
+            Error::new(Code::Internal, format!("the check of stored functions failed: {panic}"))
+        })??;
+        if outdated.is_empty() {
+            return Ok(());
+        }
+        let more = if outdated.len() > MAX_NAMED_FUNCTIONS { ", …" } else { "" };
+        let message = format!(
+            "cannot finalize cluster version {CLUSTER_VERSION}: {} must be installed again: {}{more}",
+            counted(outdated.len(), "stored function"),
+            outdated[..outdated.len().min(MAX_NAMED_FUNCTIONS)].join(", ")
+        );
+        Err(Error::new(Code::OutdatedFunction, message)
+            .hint("run 'annals doctor' for the reasons; see docs/functions.md#functions-installed-by-030"))
     }
 
     /// # Errors

@@ -5,6 +5,7 @@
 
 mod certificate;
 mod examined;
+mod functions;
 mod host;
 mod network;
 
@@ -67,6 +68,9 @@ pub async fn run(profile: Option<&Path>, arguments: &ProcessSettings) -> Outcome
     findings.extend(certificate::check_web(&examined));
     if let Some(identity) = identity {
         network::check(&examined, &identity, &mut findings).await;
+        if kind == Kind::Profile {
+            findings.extend(functions::check(&Profile::of(&settings)?).await);
+        }
     }
     for Finding { check, state, message, hint } in &findings {
         let mark = match state {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use annals_edn::{Edn, Error, Keyword};
+use annals_edn::{Edn, Error, Keyword, body_mark};
 use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
 
@@ -129,6 +129,7 @@ impl<'a> Entities<'a> {
                 };
                 items.map(item).collect::<Option<_>>().map(Edn::vector)
             }
+            _ if attribute.as_str() == "db/fn" => value.as_str().map(body_mark::exported).map(Edn::string),
             _ => Some(value),
         };
         let Some(value) = value else { return self.omissions.add(Omission::Dangling, &attribute) };

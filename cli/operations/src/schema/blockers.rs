@@ -50,8 +50,10 @@ pub fn of_cardinalities(pairs: &Pairs<'_>) -> Vec<Check> {
 /// `unfilled` are the existing composites that some entities lack.
 pub fn of_constraints(pairs: &Pairs<'_>, unfilled: &[Keyword]) -> Vec<Check> {
     let meanings = pairs.meanings();
-    let changed =
-        pairs.iter().filter(|(want, have)| want.get(FUNCTION) != have.and_then(|have| have.get(FUNCTION)));
+    let changed = pairs.iter().filter(|(want, have)| match have {
+        Some(have) => pairs.differs(want, have, FUNCTION) || pairs.outdated(want, have).is_some(),
+        None => want.has(FUNCTION),
+    });
     let changed = with_callers(pairs, &meanings, changed.map(|(want, _)| want.ident.clone()).collect());
     // These depend on who writes, so existing values cannot be judged by them.
     let of_writer = with_callers(pairs, &meanings, WRITER.into_iter().map(Keyword::new).collect());

@@ -10,6 +10,7 @@ use super::definition::{
 };
 use super::file::body;
 use super::installed::Installed;
+use super::outdated::Outdated;
 use super::renames::{self, Assignment, Decided};
 
 /// The properties that cannot change once an attribute exists.
@@ -96,6 +97,11 @@ impl<'a> Pairs<'a> {
         !members.eq(want.items(MEMBERS).iter().filter_map(Edn::as_keyword).cloned())
     }
 
+    /// How the current rules affect a function of 0.3.0 that the file does not change.
+    pub fn outdated(&self, want: &Definition, have: &Definition) -> Option<&'a Outdated> {
+        if self.differs(want, have, FUNCTION) { None } else { self.installed.outdated.get(&have.ident) }
+    }
+
     /// What applying the file changes: the renames, then the additions, then the altered properties.
     pub fn changes(&self) -> Vec<String> {
         let (mut renamed, mut added, mut altered) = (Vec::new(), Vec::new(), Vec::new());
@@ -112,6 +118,12 @@ impl<'a> Pairs<'a> {
             }
             let differing = PROPERTIES.iter().filter(|(property, _)| self.differs(want, have, property));
             altered.extend(differing.map(|(property, _)| alteration(want, have, property)));
+            if let Some(outdated) = self.outdated(want, have).filter(|outdated| !outdated.is_rejected) {
+                altered.push(format!(
+                    "~ install {} again under the current rules: {}",
+                    want.ident, outdated.reason
+                ));
+            }
         }
         [renamed, added, altered].concat()
     }
@@ -126,6 +138,14 @@ impl<'a> Pairs<'a> {
             problems.extend(self.name_problem(want, have));
             problems.extend(have.and_then(|have| self.retaking_problem(want, have)));
             problems.extend(have.and_then(|have| self.property_problem(want, have)));
+            if let Some(outdated) =
+                have.and_then(|have| self.outdated(want, have)).filter(|it| it.is_rejected)
+            {
+                problems.push(format!(
+                    "{} must be corrected for the current rules: {}",
+                    want.ident, outdated.reason
+                ));
+            }
         }
         let meanings = self.meanings();
         problems.extend(self.outcome().flat_map(|(want, have)| dangling_names(want, have, &meanings)));

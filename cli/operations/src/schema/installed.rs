@@ -1,12 +1,13 @@
 //! Reads the schema of a database.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use annals_edn::{Edn, Error, Keyword};
+use annals_edn::{Edn, Error, Keyword, body_mark};
 
 use super::definition::{
-    Definition, Definitions, MEMBERS, ON_DELETE, PARTITION, PROPERTIES, Shape, TARGET, is_built_in,
+    Definition, Definitions, FUNCTION, MEMBERS, ON_DELETE, PARTITION, PROPERTIES, Shape, TARGET, is_built_in,
 };
+use super::outdated::{self, Outdated};
 use crate::export::constraints;
 use crate::export::idents::{Idents, Scope, resolve};
 use crate::export::reader::Reader;
@@ -30,6 +31,8 @@ pub struct Installed {
     pub renamed: HashMap<Keyword, Keyword>,
     /// The names that each entity has had, as far as the history shows them.
     pub past: HashMap<i64, Vec<Keyword>>,
+    /// The functions that must be installed again.
+    pub outdated: BTreeMap<Keyword, Outdated>,
 }
 
 impl Installed {
@@ -39,12 +42,16 @@ impl Installed {
     /// A query fails.
     pub async fn read(reader: &Reader<'_>, sought: &Definitions) -> Result<Installed, Error> {
         let (idents, mut installed) = (Idents::read(reader, Scope::All).await?, Installed::default());
+        let mut unmarked = Vec::new();
         for row in reader.rows(ENTITIES, &[]).await? {
             let (Some(id), Some(ident)) =
                 (row[0].as_long(), row[1].get("db/ident").and_then(Edn::as_keyword))
             else {
                 continue;
             };
+            if row[1].get(FUNCTION).and_then(Edn::as_str).is_some_and(|body| !body_mark::is_current(body)) {
+                unmarked.push(ident.clone());
+            }
             if !is_built_in(ident) {
                 installed.ids.insert(ident.clone(), id);
                 installed
@@ -70,7 +77,8 @@ impl Installed {
                 definition.renamed_from.push(alias.name);
             }
         }
-        Ok(Installed { past: idents.past, ..installed })
+        let outdated = outdated::find(reader, &installed.definitions, &unmarked).await?;
+        Ok(Installed { past: idents.past, outdated, ..installed })
     }
 
     /// The definition that a current or former name resolves to.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use annals_edn::{Edn, Keyword};
+use annals_edn::{Edn, Keyword, body_mark};
 
 use super::changes::Pairs;
 use super::definition::{
@@ -81,6 +81,11 @@ pub fn next(pairs: &Pairs<'_>) -> Option<Step> {
             // A name can be given away only together with the last change of what uses it.
             let uses_reused = pairs.wanted.reusable.iter().any(|name| have.names_in(property).contains(name));
             forms.push(if uses_reused { Phase::Define } else { phase }, changes);
+        }
+        if let (Some(_), Some(body)) = (pairs.outdated(want, have), want.get(FUNCTION)) {
+            // With the mark, this also works while the leader runs 0.3.0.
+            let text = Edn::string(format!("{body}{}", body_mark::CURRENT));
+            forms.push(Phase::Functions, format!("[:db/add {id} :{FUNCTION} {text}]"));
         }
         // Uniqueness of existing values needs an index, which can go again afterward.
         if want.has(UNIQUE) && !have.has(UNIQUE) && !have.has(INDEX) && !want.has(INDEX) {

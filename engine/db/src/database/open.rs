@@ -14,6 +14,7 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::upgrade::Upgrade;
 use crate::datoms::value::Value;
 use crate::novelty::{LayerView, Tuning};
 use crate::schema::{Schema, TupleKind, bootstrap};
@@ -39,6 +40,7 @@ impl Db {
             options: root.options,
             base: Some(base),
             retracted: Arc::default(),
+            upgrade: Upgrade::default(),
         };
         Db {
             sources: Sources::new(indexed, schemas, t, Tuning::default()),
@@ -104,8 +106,14 @@ impl Db {
     }
 
     fn indexed_on(&self, base: Base) -> Arc<IndexedState> {
-        let IndexedState { incarnation, options, ref retracted, .. } = *self.sources.indexed;
-        Arc::new(IndexedState { incarnation, options, base: Some(base), retracted: retracted.clone() })
+        let IndexedState { incarnation, options, ref retracted, ref upgrade, .. } = *self.sources.indexed;
+        Arc::new(IndexedState {
+            incarnation,
+            options,
+            base: Some(base),
+            retracted: retracted.clone(),
+            upgrade: upgrade.clone(),
+        })
     }
 
     fn succeeded_by(&self, adopted: Db) -> Db {

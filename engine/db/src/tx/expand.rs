@@ -231,6 +231,11 @@ impl<'a> Expander<'a> {
                 let outer = self.about(attribute.id);
                 let subject = self.entity(e)?;
                 let object = self.object(attribute, v)?;
+                let object = if added {
+                    self.installed(attribute, object)
+                } else {
+                    self.stored_as(attribute, object)
+                }?;
                 self.push(subject, attribute, object, added)?;
                 self.back(outer);
                 Ok(())

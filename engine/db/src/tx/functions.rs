@@ -5,6 +5,7 @@
 //! The expansion and validation stages use it. [`Fuel`] bounds every call.
 
 use std::cell::{Cell, RefCell};
+use std::fmt;
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
@@ -12,6 +13,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 use crate::Result;
 use crate::database::{Actor, Db};
 use crate::datoms::id::EntityId;
+use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 use crate::tx::context::{Context, Supervisor};
@@ -33,6 +35,12 @@ pub trait Functions: Sync {
     /// `INVALID_FUNCTION`, with the invalid part.
     fn check(&self, db: &Db, body: &Edn) -> Result<()>;
 
+    /// How the current rules for queries affect the body `text`, compared with those of 0.3.0.
+    ///
+    /// # Errors
+    /// Store errors.
+    fn review(&self, db: &Db, text: &str) -> Result<Option<RuleChange>>;
+
     /// Calls a transaction function, which sees only `call.db` and returns tx-data.
     ///
     /// # Errors
@@ -48,6 +56,27 @@ pub trait Functions: Sync {
     /// Calls `run` with functions whose calls leave no trace, to learn which segments a later call will read.
     fn ahead(&self, run: &dyn Fn(&dyn Functions)) {
         run(&NoFunctions);
+    }
+}
+
+/// How the current rules for queries affect a body that is valid under those of 0.3.0.
+#[derive(Debug)]
+pub enum RuleChange {
+    /// They reject it with this `INVALID_FUNCTION`.
+    Rejected(Error),
+    /// It can have another result, for this reason.
+    Differs(String),
+}
+
+impl fmt::Display for RuleChange {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RuleChange::Rejected(error) => {
+                out.write_str(error.message())?;
+                error.hint_text().map_or(Ok(()), |hint| write!(out, "; {hint}"))
+            }
+            RuleChange::Differs(reason) => out.write_str(reason),
+        }
     }
 }
 
@@ -68,6 +97,24 @@ impl Function {
     pub fn find(db: &Db, name: &Keyword) -> Result<Option<Function>> {
         let Some(e) = db.schema().entid(name) else { return Ok(None) };
         Function::of(db, e, name)
+    }
+
+    /// The entity and the body of every function in the view of `db`.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn all(db: &Db) -> Result<Vec<(EntityId, Arc<str>)>> {
+        let mut scan = db.scan(&Range::attr(attr::FN), Columns::E.with(Columns::V));
+        let mut batch = Batch::new(None);
+        let mut all = Vec::new();
+        while scan.next(&mut batch)? {
+            for row in 0..batch.rows {
+                if let Value::String(body) = batch.v.get(row).to_value() {
+                    all.push((EntityId(batch.e[row]), body));
+                }
+            }
+        }
+        Ok(all)
     }
 
     fn of(db: &Db, e: EntityId, name: &Keyword) -> Result<Option<Function>> {
@@ -218,6 +265,10 @@ impl NoFunctions {
 
 impl Functions for NoFunctions {
     fn check(&self, _db: &Db, _body: &Edn) -> Result<()> {
+        Self::refuse(&":db/fn")
+    }
+
+    fn review(&self, _db: &Db, _text: &str) -> Result<Option<RuleChange>> {
         Self::refuse(&":db/fn")
     }
 

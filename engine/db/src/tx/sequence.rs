@@ -18,6 +18,7 @@ use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::{CARDINALITY_ONE, attr};
 use crate::transaction::TxBody;
+use crate::tx::functions::RuleChange;
 
 /// The writes of a transaction so far.
 pub struct Sequence<'a> {
@@ -235,6 +236,10 @@ impl SharedFuel<'_> {
 impl Functions for SharedFuel<'_> {
     fn check(&self, db: &Db, body: &Edn) -> Result<()> {
         self.functions.check(db, body)
+    }
+
+    fn review(&self, db: &Db, text: &str) -> Result<Option<RuleChange>> {
+        self.functions.review(db, text)
     }
 
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion> {

@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use annals_db::{Call, Db, Expansion, Fuel, Function, Functions};
+use annals_db::{Call, Db, Expansion, Fuel, Function, Functions, RuleChange};
 use annals_edn::{Code, Edn, Error, Keyword, Symbol, read_one};
 
 use crate::database_hooks::computations::updates;
@@ -15,6 +15,7 @@ use crate::database_hooks::supervision::Supervision;
 use crate::functions::{Nested, Operand};
 use crate::governor::weighted_cache::WeightedCache;
 use crate::prepared::size::compiled_bytes;
+use crate::prepared::stored_rules::review;
 use crate::syntax::stored::body::check_arity;
 use crate::syntax::stored::body::{Body, DefaultAnswer, FunctionKind, Refusal, TransactionTemplate};
 use crate::syntax::stored::template::Bindings;
@@ -52,6 +53,10 @@ impl Default for Datalog {
 impl Functions for Datalog {
     fn check(&self, db: &Db, body: &Edn) -> Result<(), Error> {
         Body::parse(body)?.verify(db)
+    }
+
+    fn review(&self, db: &Db, text: &str) -> Result<Option<RuleChange>, Error> {
+        review(db, text)
     }
 
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {
@@ -99,9 +104,9 @@ impl Datalog {
         }
         let body = read_one(&function.body).and_then(|form| Ok((Body::parse(&form)?, compiled_bytes(&form))));
         let (body, body_bytes) = body.map_err(|error| error.with("function", &function.name))?;
-        let requirements = body.require.iter().map(|_| StoredQuery::default()).collect();
+        let requirements = body.require.iter().map(|_| StoredQuery::new(function)).collect();
         let compiled =
-            Arc::new(CompiledFunction { body, query: StoredQuery::default(), requirements, body_bytes });
+            Arc::new(CompiledFunction { body, query: StoredQuery::new(function), requirements, body_bytes });
         bodies.insert(function.body.clone(), compiled.clone());
         Ok(compiled)
     }

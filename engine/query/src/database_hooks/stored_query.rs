@@ -10,6 +10,7 @@ use crate::database_hooks::supervision::Supervision;
 use crate::functions::Function;
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
+use crate::prepared::stored_rules::dialect_of;
 use crate::result::shaper::Shaper;
 use crate::run::budget::QueryLimits;
 use crate::syntax::ast::{Arg, Clause};
@@ -23,8 +24,11 @@ use crate::values::variable::VarId;
 const MAX_BYTES: usize = 64 << 20;
 
 /// One query of a body, cached in prepared form.
-#[derive(Default)]
-pub(super) struct StoredQuery(PreparedCell<PreparedForSchema>);
+pub(super) struct StoredQuery {
+    /// a function with that body
+    function: annals_db::Function,
+    prepared: PreparedCell<PreparedForSchema>,
+}
 
 /// What was derived from the schema that a query was prepared for.
 struct PreparedForSchema {
@@ -33,9 +37,13 @@ struct PreparedForSchema {
 }
 
 impl StoredQuery {
+    pub(super) fn new(function: &annals_db::Function) -> StoredQuery {
+        StoredQuery { function: function.clone(), prepared: PreparedCell::default() }
+    }
+
     /// The estimated memory of its prepared forms.
     pub(super) fn bytes(&self) -> usize {
-        self.0.bytes()
+        self.prepared.bytes()
     }
 
     /// Whether the condition `ask` is satisfied.
@@ -109,11 +117,12 @@ impl StoredQuery {
     ) -> Result<Arc<PreparedWithNote<PreparedForSchema>>, Error> {
         let schema = call.db.schema();
         let prepare = || {
-            let prepared = Prepared::new(&following_renames(&ask.query, schema), args)?;
+            let dialect = dialect_of(call.db, &self.function)?;
+            let prepared = Prepared::with_dialect(&following_renames(&ask.query, schema), args, dialect)?;
             let entities = entities(prepared.checked(), schema);
             Ok((prepared, PreparedForSchema { entities }))
         };
-        self.0.get(args, |_| true, prepare)
+        self.prepared.get(args, |_| true, prepare)
     }
 }
 

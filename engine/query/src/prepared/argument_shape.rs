@@ -32,6 +32,8 @@ pub(super) struct DbShape {
     needs_since: bool,
     /// it may contain facts that violate the current schema's constraints
     loose: bool,
+    /// the stored functions of 0.3.0 keep its rules
+    keeps_former_rules: bool,
     /// the incarnation and the revision of its schema, if preparing the query has read facts
     identity: Option<(Incarnation, u64)>,
 }
@@ -64,6 +66,7 @@ impl DbShape {
             needs_since: false,
             // If this cannot be read, assume no constraints. The run will report the store error.
             loose: db.is_older_than_constraints().unwrap_or(true),
+            keeps_former_rules: db.keeps_former_rules(),
             identity: is_private.then(|| (db.incarnation(), db.schema().revision())),
         }
     }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use annals_edn::{Dialect, Edn};
+use annals_db::{Db, Function};
+use annals_edn::{Dialect, Edn, Error};
+
+use crate::prepared::stored_rules::dialect_of;
 
 /// A nested query has the dialect of the query around it, unless it is the body of a stored function.
 #[derive(Clone, Debug, Default)]
@@ -11,16 +14,37 @@ pub(crate) struct Dialects {
     pub(crate) own: Dialect,
     /// The queries of the stored functions that have been linked into it, or into a query around it.
     bodies: Vec<Arc<(Edn, Dialect)>>,
+    /// Whether the query is only reviewed. The functions that it calls are then not, because they may call it in turn.
+    is_review: bool,
 }
 
 impl Dialects {
     pub(crate) fn new(own: Dialect) -> Dialects {
-        Dialects { own, bodies: Vec::new() }
+        Dialects { own, ..Dialects::default() }
+    }
+
+    /// For a query that is not going to run.
+    pub(super) fn for_review(own: Dialect) -> Dialects {
+        Dialects { own, is_review: true, ..Dialects::default() }
+    }
+
+    /// Records that the nested `query` is that of `function`.
+    ///
+    /// # Errors
+    /// As [`dialect_of`].
+    pub(super) fn add_body(&mut self, db: &Db, function: &Function, query: Edn) -> Result<(), Error> {
+        let dialect = if self.is_review { Dialect::Compatible } else { dialect_of(db, function)? };
+        self.bodies.push(Arc::new((query, dialect)));
+        Ok(())
+    }
+
+    /// The dialect of the nested query `form`, if it is that of a stored function.
+    pub(super) fn of_body(&self, form: &Edn) -> Option<Dialect> {
+        self.bodies.iter().find(|body| body.0 == *form).map(|body| body.1)
     }
 
     /// The dialects for the nested query `form`.
     pub(crate) fn of_nested(&self, form: &Edn) -> Dialects {
-        let stored = self.bodies.iter().find(|body| body.0 == *form);
-        Dialects { own: stored.map_or(self.own, |body| body.1), bodies: self.bodies.clone() }
+        Dialects { own: self.of_body(form).unwrap_or(self.own), ..self.clone() }
     }
 }

@@ -125,6 +125,9 @@ impl Encoder {
     }
 
     fn value(&self, fact: &Fact) -> Edn {
+        if let (true, Some(body)) = (fact.is("db/fn"), fact.v.as_str()) {
+            return Edn::string(annals_edn::body_mark::exported(body));
+        }
         let attribute = self.schema.element(fact.a);
         let convert = |value: &Edn, is_ref: bool| match value.node {
             Node::Long(e) if is_ref => self.entity(e),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_client::TxId;
 use annals_db::reads::Recorder;
-use annals_db::{Call, Context, Db, Expansion, Function, Functions, Symbol, TxBody, transact};
+use annals_db::{Call, Context, Db, Expansion, Function, Functions, RuleChange, Symbol, TxBody, transact};
 use annals_edn::{Edn, Error, read_one};
 use annals_query::Datalog;
 use annals_transactions::{Request, tx_id_of};
@@ -67,6 +67,10 @@ impl Evaluator {
 impl Functions for Evaluator {
     fn check(&self, db: &Db, body: &Edn) -> Result<(), Error> {
         self.functions.check(db, body)
+    }
+
+    fn review(&self, db: &Db, text: &str) -> Result<Option<RuleChange>, Error> {
+        self.functions.review(db, text)
     }
 
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Expansion, Error> {

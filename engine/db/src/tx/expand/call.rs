@@ -1,11 +1,14 @@
 //! Validates the bodies of stored functions when they are written, and expands calls to them.
 
-use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
+use annals_edn::{Code, Edn, Error, Keyword, Node, body_mark, read_one};
 
 use super::function::no_function;
 use super::{Expander, forms_of};
 use crate::Result;
 use crate::datoms::value::Value;
+use crate::schema::Attribute;
+use crate::schema::bootstrap::attr;
+use crate::tx::bodies;
 use crate::tx::calls::PendingCall;
 use crate::tx::functions::Function;
 use crate::tx::op::Object;
@@ -41,9 +44,33 @@ impl Expander<'_> {
         Ok(())
     }
 
+    /// The value to assert for `object`, which is different only for the body of a function.
+    #[inline]
+    pub(super) fn installed(&self, attribute: &Attribute, object: Object) -> Result<Object> {
+        match object {
+            Object::Value(Value::String(text)) if attribute.id == attr::FN => {
+                bodies::to_assert(self.whole, self.caller.functions, text)
+                    .map(|text| Object::Value(Value::String(text)))
+            }
+            object => Ok(object),
+        }
+    }
+
+    /// The value that `object` matches in a retraction or a comparison.
+    #[inline]
+    pub(super) fn stored_as(&self, attribute: &Attribute, object: Object) -> Result<Object> {
+        match object {
+            Object::Value(Value::String(text)) if attribute.id == attr::FN => {
+                bodies::to_match(self.whole, text).map(|text| Object::Value(Value::String(text)))
+            }
+            object => Ok(object),
+        }
+    }
+
     /// Rejects a body that could never be called, at the time that it is written.
     pub(super) fn check_function(&self, v: &Object) -> Result<()> {
         let Object::Value(Value::String(text)) = v else { return Ok(()) };
+        let text = body_mark::without(text);
         if text.len() > MAX_BODY {
             let message =
                 format!("function body of {} bytes exceeds the maximum of {MAX_BODY} bytes", text.len());

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use annals_db::Schema;
-use annals_edn::{Code, Edn, Error, Node, Symbol};
+use annals_edn::{Code, Dialect, Edn, Error, Node, Symbol};
 
 use super::body::FunctionParam;
 use super::link::calls_unknown;
 use super::template::variables;
+use crate::syntax::ast::Query;
 use crate::syntax::check::{InputShape, check};
 use crate::syntax::parse::parse;
 
@@ -124,7 +125,8 @@ impl BodyQuery {
         }
         let mut shapes = vec![InputShape::Db(schema.clone())];
         shapes.resize(1 + usize::from(self.rules.is_some()) + self.params.len(), InputShape::Data);
-        check(&parsed, self.rules.as_ref(), &shapes).map(drop)
+        // The checks of the native dialect need the schema after the transaction, and do not apply to a body of 0.3.0.
+        check(&Query { dialect: Dialect::Compatible, ..parsed }, self.rules.as_ref(), &shapes).map(drop)
     }
 
     /// The query's arguments after the database: the rules, then the call arguments that it uses.

@@ -124,17 +124,23 @@ impl Body {
     /// # Errors
     /// `INVALID_FUNCTION`, naming the part and what is wrong with it.
     pub(crate) fn verify(&self, db: &Db) -> Result<(), Error> {
-        let asks = self.require.iter().map(|requirement| (":require", &requirement.ask));
-        for (part, ask) in self.ask.iter().map(|ask| (":where", ask)).chain(asks) {
-            ask.verify(db.schema()).map_err(|error| {
-                let invalid = invalid(part, error.message()).with("error", error.code().as_str());
-                match error.hint_text() {
-                    Some(hint) => invalid.hint(hint),
-                    None => invalid,
-                }
-            })?;
-        }
-        Ok(())
+        self.queries()
+            .try_for_each(|(part, ask)| ask.verify(db.schema()).map_err(|error| invalid_query(part, &error)))
+    }
+
+    /// Its queries, each with the part that it comes from.
+    pub(crate) fn queries(&self) -> impl Iterator<Item = (&'static str, &BodyQuery)> {
+        let requirements = self.require.iter().map(|requirement| (":require", &requirement.ask));
+        self.ask.iter().map(|ask| (":where", ask)).chain(requirements)
+    }
+}
+
+/// The error of a body whose query in `part` has failed with `error`.
+pub(crate) fn invalid_query(part: &str, error: &Error) -> Error {
+    let invalid = invalid(part, error.message()).with("error", error.code().as_str());
+    match error.hint_text() {
+        Some(hint) => invalid.hint(hint),
+        None => invalid,
     }
 }
 
