@@ -5,18 +5,23 @@
 # The executable of a Rust test determines its tier, except for these parts of test names.
 slow=(products_and_their_sorts a_known_entity_is_where_a_comparison transactions_answer_any_form
     answers_stay_whatever_storage_does a_client_that_stops_reading_costs_little)
-# In the integration tier: the first needs privileges, and the others take minutes without optimization.
-privileged=a_full_disk_is_told_and_loses_nothing partial_faults=simulation::partial_faults::
+privileged=a_full_disk_is_told_and_loses_nothing # in the integration tier
 skip_long=()
 for name in "${slow[@]}" planted_faults_are_found upgrade:: external_data; do skip_long+=(--skip "$name"); done
 # The short tiers give these a sample of the conformance cases.
 sampled=(_answers_every_case _passes_every_case the_cases_hold_as_subscriptions)
 
-# The default tier. The default members have the same features as the workspace, so no crate is compiled twice.
+# The default tier. Each selection has the same features as the workspace, so no dependency is compiled twice. Unit tests
+# compile their crate again, which takes longest for db, query and the transactor, so theirs are in `core-tests`.
+product=(--workspace --exclude=annals-{db,query,transactor} --exclude=annals-{bench,faults,seeds,suite,wasm-conformance}
+    --features annals-transactor/default)
 step_test-build() {
-    compile build --workspace --keep-going --bin annals --test checks --test end_to_end && compile build --keep-going --tests
+    compile build --workspace --keep-going --bin annals --test={checks,end_to_end,engine} &&
+        compile build "${product[@]}" --keep-going --tests
 }
-step_crate-tests() { libtest --tests -- "${skip_long[@]}" --skip $privileged --skip $partial_faults; }
+step_crate-tests() {
+    libtest "${product[@]}" --tests -- "${skip_long[@]}" --skip $privileged && libtest --test engine -- "${skip_long[@]}"
+}
 step_checks() { ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} libtest --workspace --test checks -- "${skip_long[@]}"; }
 step_end-to-end() { libtest --workspace --test end_to_end; }
 
@@ -36,8 +41,10 @@ step_unit-tests() { # without those that start servers, and without the slowest 
 }
 step_cluster-tests() { # and the tests of the test tools
     local tools='package(/^annals-(bench|faults|seeds)$/) | binary_id(annals-suite)'
-    local moved="test($privileged) | test($partial_faults)"
-    ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} nextest --tests -E "binary(cluster) | $tools | $moved" -- "${skip_long[@]}"
+    ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} nextest --tests -E "binary(cluster) | $tools | test($privileged)" -- "${skip_long[@]}"
+}
+step_core-tests() {
+    nextest --tests -E 'binary_id(annals-db) | binary_id(annals-query) | package(annals-transactor)' -- "${skip_long[@]}"
 }
 step_external-data() { nextest --tests external_data; }
 
@@ -52,7 +59,7 @@ step_tiers() { # checks that a tier runs every step, and that a step runs every 
     libtest() { wrapped cargo nextest list --locked --cargo-quiet --message-format oneline "$@"; }
     nextest() { libtest --workspace "$@"; }
     all=$(nextest --tests) && [ -n "$all" ] || return 1
-    assigned=$(for name in crate-tests checks end-to-end cluster-tests external-data slow-tests simulation; do
+    assigned=$(for name in crate-tests checks end-to-end cluster-tests core-tests external-data slow-tests simulation; do
         "step_$name" || exit
     done && nextest --test cluster upgrade::) || return 1
     missing+=$(comm -23 <(sort <<<"$all") <(sort <<<"$assigned"))
@@ -159,7 +166,7 @@ all_steps() { compgen -A function step_ | sed 's/^step_//'; }
 prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
-        cluster-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
+        cluster-tests | core-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
         simulation | wasm | features | single-crates | doctests | documentation | advisories | kubelet | counts) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
@@ -175,7 +182,7 @@ irrelevant() { # STEP: a regular expression for the start of the paths whose con
             echo "$libraries|$console|$chart|$manual" ;;
         lints | features | doctests | documentation | simulation | lifecycle | faults | partial-faults | format)
             echo "$libraries|$console|$chart|$notes" ;;
-        unit-tests | crate-tests | checks | end-to-end | cluster-tests | slow-tests | random-tests)
+        unit-tests | crate-tests | checks | end-to-end | cluster-tests | core-tests | slow-tests | random-tests)
             echo "($libraries|$console).*\.(go|java|py|js|ts|tsx|css)$" ;;
         console-lints | console | console-full) echo "$libraries|$chart|$manual" ;;
         client-lints | clients) echo "$console|$chart|$notes" ;;
