@@ -14,6 +14,7 @@ mod errors;
 mod exists;
 mod explain;
 mod few;
+mod former_rules;
 mod functions;
 mod governed;
 mod graphs;

@@ -86,6 +86,45 @@ async fn an_old_cluster_gets_version_5_automatically_and_the_latest_on_request()
     assert_eq!(from_status(&status).code(), Code::Unsupported);
 }
 
+/// A database whose function `:order/revenue` gives 14 under the rules of 0.3.0, and 24 under the current ones.
+pub const ORDERS: &str =
+    "[{:db/ident :order/total :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+     {:db/ident :order/revenue :db/fn {:find [(sum ?total) .] :where [[?o :order/total ?total]]}}]";
+pub const TOTALS: &str = "[{:order/total 10} {:order/total 10} {:order/total 4}]";
+pub const REVENUE: &str = "[:find ?sum . :where [(order/revenue) ?sum]]";
+
+/// Finalization is rejected until the function of [`ORDERS`] in `orders` is installed again, which this does.
+pub async fn install_outdated_function(folder: &Folder) {
+    assert_eq!(folder.ok(&["query", "orders", REVENUE]).trim(), "14");
+    let error = folder.client().finalize_upgrade().await.expect_err("a function is outdated");
+    assert_eq!(error.code(), Code::OutdatedFunction, "{error}");
+    assert!(error.message().ends_with(":order/revenue in orders"), "{error}");
+    assert!(folder.ok(&["doctor"]).contains("warn  functions: :order/revenue in orders"));
+
+    folder.write("orders.edn", ORDERS);
+    let applied = folder.ok(&["schema", "apply", "orders", "orders.edn", "--yes"]);
+    assert!(applied.contains("install :order/revenue again"), "{applied}");
+    assert_eq!(folder.ok(&["query", "orders", REVENUE]).trim(), "24");
+    assert!(folder.ok(&["doctor"]).contains("ok    functions"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_function_of_the_previous_release_keeps_its_result_until_it_is_installed_again() {
+    let folder = Folder::empty();
+    copy(&home().join("format-4/killed"), folder.path()).expect("the frozen data is there");
+    let (_dev, client) = (folder.dev(&[]), folder.client());
+    folder.ok(&["db", "create", "orders"]);
+    // This is how an export writes a function of 0.3.0.
+    let exported = ORDERS.replace(":db/fn {", ":db/fn \"{").replace("]]}}", "]]} ; rules of Annals 0.3\"}");
+    client.transact("orders", &exported).await.expect("the schema");
+    let before = client.transact("orders", TOTALS).await.expect("the data").t.to_string();
+
+    install_outdated_function(&folder).await;
+    assert!(client.finalize_upgrade().await.expect("no function is outdated").changed);
+    assert_eq!(folder.ok(&["query", "orders", REVENUE]).trim(), "24");
+    folder.fails(&["query", "orders", REVENUE, "--as-of", &before], "OUTDATED_FUNCTION");
+}
+
 fn first_log_file(folder: &Folder, member: &str) -> PathBuf {
     let mut log = files(folder.file(&format!("node-{member}/raft"))).into_iter();
     log.find(|file| file.extension().is_some_and(|extension| extension == "wal")).expect("a log file")

@@ -8,7 +8,9 @@ use annals_client::{Client, Code, Read, Row};
 use annals_suite::harness::{Folder, Process, annals, eventually, skip_test, wait_until};
 use annals_wire::v1;
 
-use crate::finalizing::{create_key, everywhere, servers};
+use crate::finalizing::{
+    ORDERS, REVENUE, TOTALS, create_key, everywhere, install_outdated_function, servers,
+};
 use crate::load::{self, DATABASE, Writers};
 use crate::serializable::commit_elsewhere;
 
@@ -54,6 +56,11 @@ impl Cluster {
         let client = folder.client();
         let mut writers = Writers::start(&client, 2);
         writers.wait(20).await;
+        folder.ok(&["db", "create", "orders"]);
+        for tx_data in [ORDERS, TOTALS] {
+            client.transact("orders", tx_data).await.expect("it commits");
+        }
+        assert!(folder.ok(&["doctor"]).contains("warn  functions: :order/revenue in orders"));
         Cluster { writers, processes, client, folder }
     }
 
@@ -129,6 +136,7 @@ impl Cluster {
                 everywhere(&self.folder, &servers(&self.folder), key, Some(name)).await;
             }
             self.assert_no_unchecked_commit().await;
+            assert_eq!(self.folder.ok(&["query", "orders", REVENUE]).trim(), "14");
             self.index();
             assert_eq!(load::rows(self.read(&token).await).await, rest, "after {}", SERVERS[at]);
         }
@@ -160,6 +168,7 @@ impl Cluster {
         self.stop(0);
         assert!(self.rejection().await.contains("is unreachable"));
         self.restart(0, new).await;
+        install_outdated_function(&self.folder).await;
         assert!(self.client.finalize_upgrade().await.expect("all are upgraded").changed);
         assert_eq!(load::rows(self.read(&token).await).await, rest, "a token outlasts the finalization");
         let key = create_key(&self.client, "app").await.expect("a key");
