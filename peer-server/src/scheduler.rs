@@ -10,7 +10,6 @@ mod cores;
 mod cpu;
 mod job;
 mod memory;
-mod observations;
 #[cfg(test)]
 mod tests;
 
@@ -364,10 +363,6 @@ impl Governor for Job {
         if self.check_quota().is_ok() && has_used_turn {
             cpu::wait(self, scheduler.admission.next_turn(self));
         }
-    }
-
-    fn warn(&self, warning: Error) {
-        self.observations.add(warning);
     }
 
     fn allows_helpers(&self) -> bool {

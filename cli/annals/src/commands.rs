@@ -104,7 +104,6 @@ async fn dispatch(arguments: Arguments) -> Outcome {
     let embedded = store_client(&arguments).await?;
     let (profile, target) = (arguments.profile.as_deref(), target_options(&arguments));
     let connect = |profile| embedded.clone().map_or_else(|| connect(profile), Ok);
-    let showing_warnings = || connect(profile).map(|client| client.on_warning(crate::output::warn_about));
     match arguments.command {
         #[cfg(feature = "dev")]
         Command::Dev(command) => dev::run(command).await,
@@ -146,19 +145,19 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Access { command } => access::run(&connect(profile)?, command).await,
         Command::Cluster { command } => cluster::run(|| connect(profile), command).await,
         Command::Db { command } => db::run(&connect(profile)?, &target, command).await,
-        Command::Transact(command) => transact::run(&showing_warnings()?, &command).await,
+        Command::Transact(command) => transact::run(&connect(profile)?, &command).await,
         Command::Tx { command } => tx::run(&connect(profile)?, command).await,
         Command::Schema { command } => schema::run(|| connect(profile), command).await,
         Command::Import(command) => import::run(&connect(profile)?, &target, &command).await,
         Command::Export(command) => export::run(&connect(profile)?, &command).await,
-        Command::Repl(command) => repl::run(&showing_warnings()?, &command).await,
-        Command::Query(command) => query::run(&showing_warnings()?, &command).await,
+        Command::Repl(command) => repl::run(&connect(profile)?, &command).await,
+        Command::Query(command) => query::run(&connect(profile)?, &command).await,
         Command::Explain(command) => explain::run(&connect(profile)?, &command).await,
-        Command::Pull(command) => pull::run(&showing_warnings()?, &command).await,
+        Command::Pull(command) => pull::run(&connect(profile)?, &command).await,
         Command::Entity(command) => entity::run(&connect(profile)?, &command).await,
         Command::Datoms(command) => datoms::run(&connect(profile)?, &command).await,
         Command::IndexRange(command) => index::range(&connect(profile)?, &command).await,
-        Command::IndexPull(command) => index::pull(&showing_warnings()?, &command).await,
+        Command::IndexPull(command) => index::pull(&connect(profile)?, &command).await,
         Command::Log(command) => log::run(&connect(profile)?, &command).await,
         Command::Diff(command) => diff::run(&connect(profile)?, &command).await,
         Command::Revert(command) => revert::run(&connect(profile)?, &command).await,

@@ -57,11 +57,6 @@ pub fn note(text: impl Display) {
     });
 }
 
-/// Writes a likely mistake in the user's request to standard error.
-pub fn warn_about(warning: &annals_client::Warning) {
-    note(format_args!("warning: {}", annals_client::internal::describe_warning(warning)));
-}
-
 /// Asks whether to do `what`.
 ///
 /// # Errors

@@ -26,7 +26,6 @@ use crate::routes::Policy;
 use crate::session_basis::{Basis, SessionBasis};
 use crate::trace_context::traced;
 use crate::unknown_outcomes::screen;
-use crate::warnings::{LoggedWarnings, WarningOptions};
 use crate::whole_results::WholeResults;
 use crate::with::With;
 
@@ -47,7 +46,6 @@ pub struct Client {
     pub(crate) required: Option<Arc<Basis>>,
     /// Set in a client that makes one read of a serializable transaction.
     pub(crate) transaction: Option<Arc<TransactionRead>>,
-    pub(crate) warnings: Arc<WarningOptions>,
 }
 
 /// The state that a read of a serializable transaction sends, and the token that it receives.
@@ -62,7 +60,6 @@ pub(crate) struct Shared {
     pub(crate) basis: SessionBasis,
     pub(crate) idle_results: IdleResults,
     pub(crate) whole_results: WholeResults,
-    pub(crate) logged_warnings: LoggedWarnings,
 }
 
 impl Shared {
@@ -135,10 +132,9 @@ impl Client {
     }
 
     fn of_pools(peers: Pool, transactors: Pool) -> Client {
-        let (basis, idle_results, whole_results, logged_warnings, warnings) = Default::default();
-        let shared =
-            Arc::new(Shared { peers, transactors, basis, idle_results, whole_results, logged_warnings });
-        Client { shared, level: ReadLevel::default(), required: None, transaction: None, warnings }
+        let (basis, idle_results, whole_results) = Default::default();
+        let shared = Arc::new(Shared { peers, transactors, basis, idle_results, whole_results });
+        Client { shared, level: ReadLevel::default(), required: None, transaction: None }
     }
 
     /// Registers a callback for slow calls. Calls wait for unavailable servers; once a call has waited for a few
@@ -268,7 +264,6 @@ impl Client {
             self.note_read(database, &response.incarnation, response.basis_t);
         }
         self.note_token(&response.transaction_token);
-        self.accept_warnings(pattern, &response.warnings, &[])?;
         response.values.iter().map(to_edn).collect()
     }
 

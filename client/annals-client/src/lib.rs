@@ -13,7 +13,7 @@
 //! subscriptions, and [`follow`] streams the log. [`survey`], [`access`], [`activity`], [`members`] and [`storage`] are
 //! for administration. A [`Bearer`] is a credential other than a certificate. [`propagate_traces`] adds W3C trace
 //! context to every request. [`Client::run_transaction`] runs a serializable transaction, and a [`ReadLevel`] determines
-//! how recent reads are. A [`Warning`] reports a likely mistake.
+//! how recent reads are.
 
 pub mod access;
 pub mod activity;
@@ -48,7 +48,6 @@ mod transfers;
 mod typed;
 mod unknown_outcomes;
 mod vector;
-mod warnings;
 mod whole_results;
 pub mod with;
 
@@ -69,7 +68,6 @@ pub use trace_context::propagate_traces;
 pub use transact::{Report, TxId};
 pub use typed::from_edn;
 pub use vector::{floats, vector};
-pub use warnings::Warning;
 pub use with::With;
 
 /// The result type of every call.
@@ -82,5 +80,4 @@ pub mod internal {
     pub use crate::recovery::{claim_store, delete_database, own_credential, undelete_database};
     pub use crate::storage::{Upload, load, restore_at_once, restore_from_backup};
     pub use crate::transact::mark_as_resent;
-    pub use crate::warnings::describe_warning;
 }

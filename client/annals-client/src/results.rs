@@ -19,7 +19,6 @@ use crate::idle_results::{Event, Events, ResultStream};
 use crate::pool::GRACE;
 use crate::routes::RouteId;
 use crate::trace_context::traced;
-use crate::warnings::Warning;
 use crate::whole_results::WholeResults;
 
 /// How long an event is awaited after the deadline. It may already be on its way.
@@ -38,15 +37,6 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// The query or the pull pattern.
-    fn text(&self) -> &str {
-        match self {
-            Source::Query(request) => &request.query,
-            Source::IndexPull(request) => &request.selector,
-            Source::Datoms(_) | Source::Log(_) => "",
-        }
-    }
-
     /// Whether the request reads a speculative database value.
     fn speculates(&self) -> bool {
         let database = match self {
@@ -70,8 +60,6 @@ pub struct Results {
     header: v1::ResultHeader,
     rows: VecDeque<Row>,
     trailer: Option<v1::ResultTrailer>,
-    /// The warnings so far, or the error that one has caused in strict mode.
-    warnings: Result<Vec<Warning>>,
     resumed: usize,
     /// The index of the peer server that is sending the events.
     route: RouteId,
@@ -90,13 +78,11 @@ impl Results {
             header: v1::ResultHeader::default(),
             rows: VecDeque::new(),
             trailer: None,
-            warnings: Ok(Vec::new()),
             resumed: 0,
             route: RouteId::default(),
             lease: Lease::default(),
         };
         results.reopen(None).await?;
-        results.accept_warnings(&results.header.warning_details.clone())?;
         results.mark_idle();
         Ok(results)
     }
@@ -111,12 +97,6 @@ impl Results {
     #[must_use]
     pub fn trailer(&self) -> Option<&v1::ResultTrailer> {
         self.trailer.as_ref()
-    }
-
-    /// The likely mistakes in the request. Those that depend on the data arrive with the rows.
-    #[must_use]
-    pub fn warnings(&self) -> &[Warning] {
-        self.warnings.as_deref().unwrap_or_default()
     }
 
     /// The number of times that the result was resumed on another connection.
@@ -149,11 +129,9 @@ impl Results {
     /// # Errors
     /// As [`Results::next`].
     pub async fn next_chunk(&mut self) -> Result<Option<v1::Chunk>> {
-        self.accept_warnings(&[])?;
         while self.trailer.is_none() {
             match self.next_event().await {
                 Ok(Event::Chunk(chunk)) => {
-                    self.accept_warnings(&chunk.warnings)?;
                     self.source.options_mut().resume_token = chunk.resume_token.clone();
                     self.mark_idle();
                     return Ok(Some(chunk));
@@ -164,16 +142,6 @@ impl Results {
             }
         }
         Ok(None)
-    }
-
-    /// In strict mode, a warning ends the result.
-    fn accept_warnings(&mut self, received: &[Warning]) -> Result<()> {
-        let known = self.warnings.as_mut().map_err(|error| error.clone())?;
-        let accepted = self.client.accept_warnings(self.source.text(), received, known);
-        accepted.map(|new| known.extend(new)).inspect_err(|error| {
-            (self.warnings, self.call) = (Err(error.clone()), None);
-            self.lease.release();
-        })
     }
 
     async fn next_event(&mut self) -> Result<Event, Status> {

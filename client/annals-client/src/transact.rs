@@ -175,7 +175,6 @@ impl Client {
             .ok_or_else(|| Error::new(Code::Internal, "the response does not include a report"))?;
         self.shared.basis.record_write(database, &report.incarnation, report.t);
         self.note_commit(database, report.t);
-        self.note_warnings(&report);
         Report::of(report, response.replayed)
     }
 

@@ -90,9 +90,6 @@ impl Client {
             .map_err(|error| self.note_failure(database, error))?;
         self.shared.basis.record(database, &response.incarnation, response.basis_t);
         self.note_token(&response.transaction_token);
-        for report in &response.reports {
-            self.accept_warnings("", &report.warnings, &[])?;
-        }
         let reports = response.reports.into_iter().map(|report| Report::of(report, false));
         Ok((response.basis_t, reports.collect::<Result<_>>()?))
     }

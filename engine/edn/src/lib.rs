@@ -5,8 +5,8 @@
 //! and size are limited, so parsing takes linear time even on hostile input.
 //!
 //! Modules: [`tree`] (syntax tree), [`reader`] (parsing), [`instant`] (dates and times), [`writer`] (printing),
-//! [`error`] (error kinds and codes), [`mod@render`] (errors with a source excerpt), `warning` (likely mistakes),
-//! [`suggest`] (spelling suggestions) and `dialect` (the rules for the text of a request).
+//! [`error`] (error kinds and codes), [`mod@render`] (errors with a source excerpt), [`suggest`] (spelling
+//! suggestions) and `dialect` (the rules for the text of a request).
 //!
 //! This crate is internal to Annals: its items can change in any release.
 
@@ -19,7 +19,6 @@ pub mod reader;
 pub mod render;
 pub mod suggest;
 pub mod tree;
-mod warning;
 pub mod writer;
 
 pub use dialect::Dialect;
@@ -30,5 +29,4 @@ pub use plural::counted;
 pub use reader::{Forms, is_name, read_all, read_one};
 pub use render::render;
 pub use tree::{Edn, Keyword, Node, Span, Symbol, Uuid};
-pub use warning::{WARNING, WarningCode};
 pub use writer::write;

@@ -227,14 +227,13 @@ impl Api {
     async fn start_on(&self, thread: Thread, read: Read, limit: RowLimit) -> Result<Events> {
         let Read { job, delivery, start, mut token, .. } = read;
         let running = job.clone();
-        let events =
-            self.workers.stream_on(thread, job.clone(), delivery, limit, move || start(running)).await?;
+        let events = self.workers.stream_on(thread, job, delivery, limit, move || start(running)).await?;
         if !token.is_needed() {
             return Ok(events);
         }
         Ok(Box::pin(events.map(move |mut event| {
             if let Ok(Event::Trailer(trailer)) = &mut event {
-                trailer.transaction_token = std::mem::take(&mut token).after(&job).issue()?;
+                trailer.transaction_token = std::mem::take(&mut token).issue()?;
             }
             event
         })))

@@ -16,7 +16,6 @@ use annals_server::{Caller, Scope};
 use tokio::sync::Notify;
 
 use super::Scheduler;
-use super::observations::Observations;
 use crate::config::{ANONYMOUS, Quota};
 
 /// The detail in the reason of an abandoned job, which no client receives.
@@ -98,8 +97,6 @@ pub struct JobData {
     changed: Notify,
     planner: OnceLock<Planner>,
     final_plan: OnceLock<Explanation>,
-    /// The likely mistakes that it has come across.
-    pub(crate) observations: Observations,
     /// The identity and the basis of the main database, if the request has resolved it.
     pub(crate) basis: Option<(Incarnation, T)>,
     /// The memory that is reserved for parsing the request.
@@ -137,7 +134,6 @@ impl Job {
             changed: Notify::new(),
             planner: OnceLock::new(),
             final_plan: OnceLock::new(),
-            observations: Observations::default(),
             basis,
             request_memory: Held::current(),
             scheduled: OnceLock::new(),

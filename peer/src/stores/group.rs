@@ -18,7 +18,7 @@ use annals_transactions::errors::not_applied;
 use annals_transactions::{
     Author, Evaluated, Evaluation, Evaluator, Receipt, Request, RequestChain, catching_panics, report,
 };
-use annals_transactions::{HeldWarnings, Lookahead, Queued, fence_for, fetch_ahead};
+use annals_transactions::{Lookahead, Queued, fence_for, fetch_ahead};
 use annals_wire::as_final;
 use annals_wire::db::not_found;
 use annals_wire::sizes::fitted;
@@ -38,7 +38,6 @@ const GROUP_TIME: Duration = Duration::from_millis(100);
 pub(super) struct Engine {
     functions: Datalog,
     policies: Policies,
-    warnings: HeldWarnings,
 }
 
 /// A transaction whose caller waits for its outcome.
@@ -99,12 +98,7 @@ impl Engine {
     }
 
     fn evaluator(&self) -> Evaluator<'_> {
-        Evaluator {
-            limits: Limits::default(),
-            functions: &self.functions,
-            policies: &self.policies,
-            warnings: &self.warnings,
-        }
+        Evaluator { limits: Limits::default(), functions: &self.functions, policies: &self.policies }
     }
 }
 
@@ -258,8 +252,7 @@ impl Group {
             let Terms { with_datoms, response_bytes, .. } = pending.terms;
             let response = outcome.and_then(|receipt| {
                 let report = report(&engine.policies, &self.db, &receipt, &pending.author, with_datoms)?;
-                let warnings = engine.warnings.of(&receipt, &pending.author);
-                let report = Some(fitted(v1::TransactionReport { warnings, ..report }, response_bytes));
+                let report = Some(fitted(report, response_bytes));
                 Ok(v1::TransactResponse { report, replayed: receipt.replayed })
             });
             pending.respond(response);

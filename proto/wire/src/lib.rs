@@ -28,7 +28,6 @@ pub mod services;
 pub mod sizes;
 pub mod v1;
 pub mod value;
-mod warning;
 
 #[cfg(feature = "db")]
 pub use db::{datoms::datoms_with_idents, encoded_forms::decode_tx_data};
@@ -44,4 +43,3 @@ pub use prost::Message;
 pub use rows::{Cell, Rows};
 pub use services::{method_names, service_names};
 pub use value::vector::{convert_vectors, vector};
-pub use warning::{warning_as_error, warning_to_wire};

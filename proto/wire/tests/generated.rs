@@ -25,6 +25,8 @@ option java_multiple_files = true;
 option java_package = \"annals.v1\";
 
 enum ErrorCode {
+  reserved 137, 138;
+  reserved \"ERROR_CODE_STRICT_WARNING\", \"ERROR_CODE_TRUNCATED_READ\";
   // The code is newer than the reader. The gRPC status code still gives the kind of error.
   ERROR_CODE_UNSPECIFIED = 0;
 ";

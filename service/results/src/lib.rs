@@ -2,8 +2,7 @@
 //!
 //! A peer server and a replica both use it, so that they read the same request alike. It has no I/O. [`texts`] locates
 //! errors in a request, [`types`] infers the types of inputs and columns, [`queries`] prepares a query, `header` describes
-//! its result, [`records`] encodes pulled maps, `warnings` reports likely mistakes, and
-//! [`Statement`] and [`change`] do all of that for a subscription.
+//! its result, [`records`] encodes pulled maps, and [`Statement`] and [`change`] do all of that for a subscription.
 //!
 //! This crate is internal to Annals: its items can change in any release.
 
@@ -14,13 +13,10 @@ pub mod records;
 mod statement;
 pub mod texts;
 pub mod types;
-mod warnings;
 
 pub use changes::{change, chunk};
 pub use header::prepared_header;
 pub use statement::Statement;
-pub use statement::{statement_observations, statement_warnings};
-pub use warnings::{locate_observed, reported};
 
 /// The maximum size of a read request.
 pub const QUERY_BYTES: usize = 1 << 20;

@@ -6,8 +6,7 @@ use annals_db::Db;
 use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_live::Subject;
 use annals_query::ast::Input;
-use annals_query::{Argument, Pattern, Prepared, PreparedCell, Resources};
-use annals_query::{pattern_warnings, query_warnings};
+use annals_query::{Argument, Pattern, Prepared, PreparedCell, Pull, Resources};
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input as Given;
 use annals_wire::v1::subscription::Subject as Asked;
@@ -15,13 +14,10 @@ use annals_wire::v1::subscription::Subject as Asked;
 use crate::Result;
 use crate::queries::{self, entities, header, is_main, prepare, text_of};
 use crate::texts::{Texts, placed};
-use crate::warnings::{locate_observed, reported};
 
 /// A query, a scope or a pull, with its inputs.
 pub struct Statement {
     texts: Texts,
-    /// The pull pattern, unless it is a query or a scope without one.
-    pattern: Option<Box<Texts>>,
     kind: Kind,
     /// Set when it is first bound.
     header: OnceLock<Option<Box<v1::ResultHeader>>>,
@@ -29,9 +25,15 @@ pub struct Statement {
 
 enum Kind {
     Query(Template),
-    Scope(Template, Option<Arc<Pattern>>),
+    Scope(Template, Option<Box<ScopePattern>>),
     /// The value of a lookup ref is converted for each evaluation, because its attribute may not exist yet.
     Pull(Arc<Pattern>, Vec<v1::EntityRef>),
+}
+
+/// The pattern of a scope. Its spans refer to its own text, and not to the query.
+struct ScopePattern {
+    parsed: Arc<Pattern>,
+    texts: Texts,
 }
 
 struct Template {
@@ -57,10 +59,8 @@ impl Statement {
             }
             Asked::Scope(v1::LiveScope { query, inputs, pattern }) => {
                 let (texts, template) = Template::parse(query, inputs, plans(query))?;
-                (
-                    texts,
-                    Kind::Scope(template, (!pattern.is_empty()).then(|| parse_pattern(pattern)).transpose()?),
-                )
+                let pattern = (!pattern.is_empty()).then(|| ScopePattern::parse(pattern)).transpose()?;
+                (texts, Kind::Scope(template, pattern.map(Box::new)))
             }
             Asked::Pull(v1::LivePull { pattern, entities: given }) => {
                 let parsed = parse_pattern(pattern)?;
@@ -68,13 +68,7 @@ impl Statement {
                 (texts, Kind::Pull(parsed, given.clone()))
             }
         };
-        let pattern = match asked {
-            Some(Asked::Scope(v1::LiveScope { pattern, .. }) | Asked::Pull(v1::LivePull { pattern, .. })) => {
-                (!pattern.is_empty()).then(|| Box::new(Texts::new("pattern", pattern)))
-            }
-            _ => None,
-        };
-        Ok(Statement { texts, pattern, kind, header: OnceLock::new() })
+        Ok(Statement { texts, kind, header: OnceLock::new() })
     }
 
     /// What to evaluate, with `db` as `$`.
@@ -92,8 +86,9 @@ impl Statement {
             }
             Kind::Scope(template, pattern) => {
                 let (prepared, arguments) = template.bind(text, &db, resources)?;
+                let pattern = pattern.as_ref().map(|pattern| pattern.checked(&db)).transpose()?;
                 self.header.get_or_init(|| None);
-                Subject::Scope { prepared, arguments, db, pattern: pattern.clone() }
+                Subject::Scope { prepared, arguments, db, pattern }
             }
             Kind::Pull(pattern, entities) => {
                 self.header.get_or_init(|| {
@@ -133,32 +128,16 @@ impl Statement {
     }
 }
 
-/// The warnings about `statement` that are known before it runs. `subject` is the result of binding it to `db`.
-#[must_use]
-pub fn statement_warnings(statement: &Statement, subject: &Subject, db: &Db) -> Vec<v1::WarningDetail> {
-    let mut warnings = match subject {
-        Subject::Query(prepared, arguments) | Subject::Scope { prepared, arguments, .. } => {
-            reported(&statement.texts, query_warnings(prepared, arguments))
-        }
-        Subject::Pull(..) => Vec::new(),
-    };
-    if let Some(texts) = &statement.pattern
-        && let Ok(pattern) = read_one(texts.main()).and_then(|form| Pattern::parse(&form))
-    {
-        warnings.extend(reported(texts, pattern_warnings(db, &pattern)));
+impl ScopePattern {
+    fn parse(text: &str) -> Result<ScopePattern> {
+        Ok(ScopePattern { parsed: parse_pattern(text)?, texts: Texts::new("pattern", text) })
     }
-    warnings
-}
 
-/// The warnings that a governor has `observed` during an evaluation of `statement`.
-#[must_use]
-pub fn statement_observations(statement: &Statement, observed: Vec<Error>) -> Vec<v1::WarningDetail> {
-    let texts = statement.pattern.as_deref().unwrap_or(&statement.texts);
-    let inputs = match &statement.kind {
-        Kind::Query(template) | Kind::Scope(template, None) => &template.inputs[..],
-        Kind::Scope(..) | Kind::Pull(..) => &[],
-    };
-    reported(texts, locate_observed(texts, inputs.iter().flatten(), observed))
+    /// Checks it against the schema of `db`. The same error from an evaluation would be located in the query.
+    fn checked(&self, db: &Db) -> Result<Arc<Pattern>> {
+        Pull::new(db, &self.parsed).map_err(|error| self.texts.told(error))?;
+        Ok(self.parsed.clone())
+    }
 }
 
 impl Template {

@@ -63,10 +63,6 @@ impl Author {
         Some(Policy { read: policy.read.as_deref(), write: &policy.write, functions: &policy.functions })
     }
 
-    pub(crate) fn has_read_policy(&self) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.read.is_some())
-    }
-
     /// The id that a new transaction with the client's id `sent` is stored under.
     #[must_use]
     pub fn stored_id(&self, sent: u128) -> u128 {

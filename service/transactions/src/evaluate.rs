@@ -9,19 +9,17 @@ use annals_db::{
     Attribute, Context, Db, EntityId, Functions, Limits, LogScans, Supervisor, T, TxBody, transact,
 };
 use annals_db::{attempt_has_missed, outside_attempt};
-use annals_edn::{Code, Edn, Error, Span};
+use annals_edn::{Code, Edn, Error};
 use annals_query::policy::Policies;
 use annals_wire::error_location::in_field;
 use annals_wire::v1::transaction_data::Data;
-use annals_wire::{Message, v1};
-use annals_wire::{decode_tx_data, warning_to_wire};
+use annals_wire::{Message, decode_tx_data, v1};
 use bytes::Bytes;
 
 use crate::author::Author;
 use crate::read_token::with_read_token;
 use crate::request::{DataFormat, Request};
-use crate::serializable::{Writes, locate_in_commit};
-use crate::warnings::{HeldWarnings, function_warnings};
+use crate::serializable::Writes;
 
 /// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
 /// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
@@ -37,8 +35,6 @@ pub struct Evaluator<'a> {
     pub functions: &'a (dyn Functions + Send + Sync),
     /// The cache of prepared policies.
     pub policies: &'a Policies,
-    /// Receives the warnings about accepted transactions.
-    pub warnings: &'a HeldWarnings,
 }
 
 /// One evaluation of a request.
@@ -74,7 +70,7 @@ pub struct Evaluated {
     pub encoded: Bytes,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 enum Purpose {
     Commit,
     /// It only reads segments, and its result is discarded.
@@ -97,9 +93,6 @@ impl Evaluator<'_> {
 
     fn run(&self, value: &Db, evaluation: &Evaluation<'_>, purpose: Purpose) -> Result<Evaluated, Error> {
         let Evaluation { request, author, now_ms, supervisor, log_scans } = *evaluation;
-        let truncated = RefCell::default();
-        // A warning may reveal hidden values.
-        let has_warnings = purpose == Purpose::Commit && !author.is_some_and(Author::has_read_policy);
         let context = Context {
             now: crate::fence::clock(request, value, now_ms),
             limits: self.limits,
@@ -108,15 +101,11 @@ impl Evaluator<'_> {
             request_hash: request.request_hash,
             supervisor,
             log_scans,
-            warnings: has_warnings.then_some(&truncated),
             ..Context::default()
         };
-        let state = transaction_state(request);
-        let mut whole = Span::default();
         let body = match request.is_serializable() {
-            true => self.commit(value, state.as_ref(), author, &context),
+            true => self.commit(value, transaction_state(request).as_ref(), author, &context),
             false => tx_data(value, request)
-                .inspect(|forms| whole = forms.span)
                 .and_then(|forms| self.transact(value, &forms, author, &context))
                 .map_err(|error| locate(error, request)),
         };
@@ -125,16 +114,8 @@ impl Evaluator<'_> {
         if encoded.len() > MAX_BODY_BYTES && !has_changes_within_limit(&body, encoded.len()) {
             return Err(too_large(encoded.len()));
         }
-        let apply = |before: &Db| {
-            let evaluated = Evaluated { after: before.apply(&body)?, body, encoded: encoded.into() };
-            let located = |warning: Error| match &state {
-                Some(state) => warning_to_wire(&locate_in_commit(warning.at(whole), state, 0)),
-                None => warning_to_wire(&locate(warning.at(whole), request)),
-            };
-            self.warnings
-                .add(&evaluated, function_warnings(&truncated.borrow()).into_iter().map(located).collect());
-            Ok(evaluated)
-        };
+        let apply =
+            |before: &Db| Ok(Evaluated { after: before.apply(&body)?, body, encoded: encoded.into() });
         match purpose {
             _ if attempt_has_missed() => {
                 Err(Error::new(Code::SegmentUnavailable, "a segment is being fetched"))

@@ -6,8 +6,8 @@
 //! Layout: [`Request`] is what a client sent, and [`Author`] who sent it. [`Evaluator`] turns it into datoms, [`report`]
 //! describes the commit, [`catalog`] converts the names and options of databases, and [`errors`] has shared errors.
 //! [`stream`] is the protocol of a stream of transactions, over either writer, and [`serializable`] that of transactions
-//! with reads. `fence` makes the rejection of a resent transaction final, and `warnings` finds likely mistakes.
-//! `lookahead` fetches the segments of queued requests while the first one waits.
+//! with reads. `fence` makes the rejection of a resent transaction final, and `lookahead` fetches the segments of queued
+//! requests while the first one waits.
 //!
 //! This crate is internal to Annals: its items can change in any release.
 
@@ -23,7 +23,6 @@ mod report;
 mod request;
 pub mod serializable;
 pub mod stream;
-mod warnings;
 
 pub use author::Author;
 pub use author::possible_ids;
@@ -34,5 +33,3 @@ pub use lookahead::{Lookahead, Queued, fetch_ahead};
 pub use read_token::with_read_token;
 pub use report::{CommittedRequest, Receipt, report};
 pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};
-pub use serializable::token::note_truncated;
-pub use warnings::{HeldWarnings, function_warnings};

@@ -4,7 +4,6 @@
 mod check;
 mod conflict;
 pub(crate) mod token;
-mod truncated;
 
 use std::sync::Arc;
 
@@ -17,7 +16,6 @@ use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 pub use conflict::Cause;
 pub use token::{Snapshot, TokenSeal};
-use truncated::{PatchGuard, PatchRecorder};
 
 /// The maximum number of writes in one transaction.
 const MAX_WRITES: usize = 1000;
@@ -30,7 +28,6 @@ pub struct Writes<'a> {
     context: &'a Context<'a>,
     actor: &'a Actor,
     policy: Option<Policy<'a>>,
-    patch_guard: PatchGuard,
 }
 
 impl<'a> Writes<'a> {
@@ -42,7 +39,7 @@ impl<'a> Writes<'a> {
         actor: &'a Actor,
         policy: Option<Policy<'a>>,
     ) -> Writes<'a> {
-        Writes { policies, context, actor, policy, patch_guard: PatchGuard::default() }
+        Writes { policies, context, actor, policy }
     }
 
     /// Applies `writes` in order to the committed value `db`. `field` is the location of their transaction in the request.
@@ -73,7 +70,7 @@ impl<'a> Writes<'a> {
 
     /// Evaluates a commit against `db`, the latest value on the writer.
     pub(crate) fn commit(
-        mut self,
+        self,
         db: &'a Db,
         state: &v1::TransactionState,
         seal: &TokenSeal,
@@ -84,7 +81,6 @@ impl<'a> Writes<'a> {
             let visibility =
                 read.map(|read| Visibility::new(self.policies, db, read, self.requester())).transpose()?;
             check::check(snapshot, db, visibility.as_ref())?;
-            self.patch_guard = PatchGuard::new(snapshot.truncated.clone());
         }
         let seed = snapshot.as_ref().map_or(0, Snapshot::seed);
         let body = match &state.writes[..] {
@@ -112,22 +108,8 @@ impl<'a> Writes<'a> {
         context: &Context<'_>,
     ) -> Result<Arc<TxBody>, Error> {
         let tx_data = &annals_wire::db::tx_data(branch, write)?;
-        let recorder = PatchRecorder::new(context.functions, &self.patch_guard);
-        recorder.record(branch, tx_data);
-        let context = Context { functions: &recorder, ..*context };
-        let body =
-            self.policies.transact(branch, committed, tx_data, &context, self.actor, self.policy, false)?;
-        let Some(patches) = recorder.finish() else { return Ok(body) };
-        let read = self.policy.and_then(|policy| policy.read);
-        let readable =
-            read.map(|read| self.policies.restrict(branch, committed, read, self.requester())).transpose()?;
-        self.patch_guard.check(readable.as_ref().unwrap_or(branch), &body, &patches).map(|()| body)
+        self.policies.transact(branch, committed, tx_data, context, self.actor, self.policy, false)
     }
-}
-
-/// Attributes an error to write number `at` of a commit.
-pub(crate) fn locate_in_commit(error: Error, state: &v1::TransactionState, at: usize) -> Error {
-    locate(error, COMMIT_FIELD, at, &state.writes[at])
 }
 
 fn locate(error: Error, field: &str, at: usize, write: &v1::TransactionData) -> Error {

@@ -20,7 +20,6 @@ use annals_query::policy::Policies;
 use annals_server::process::memory::{self, Reservation};
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_store::{cache_of, carry_over, tidy_among};
-use annals_transactions::HeldWarnings;
 use annals_transactions::{Evaluated, Evaluation, Evaluator};
 use annals_transport::SegmentSource;
 use annals_wire::v1;
@@ -58,7 +57,6 @@ pub struct DbEngine {
     index_jobs: IndexJobs,
     maintenance: Maintenance,
     policies: Policies,
-    warnings: HeldWarnings,
     function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
     named: Mutex<HashSet<Incarnation>>,
@@ -66,7 +64,7 @@ pub struct DbEngine {
 
 annals_db::thread_safe! {
     DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies,
-    warnings, function_timeout, named
+    function_timeout, named
 }
 
 impl Default for DbEngine {
@@ -82,7 +80,6 @@ impl Default for DbEngine {
             index_jobs: IndexJobs::default(),
             maintenance: Maintenance::default(),
             policies: Policies::default(),
-            warnings: HeldWarnings::default(),
             named: Mutex::default(),
             function_timeout: None,
         }
@@ -135,12 +132,7 @@ impl DbEngine {
     }
 
     fn evaluator(&self) -> Evaluator<'_> {
-        Evaluator {
-            limits: self.limits,
-            functions: &*self.functions,
-            policies: &self.policies,
-            warnings: &self.warnings,
-        }
+        Evaluator { limits: self.limits, functions: &*self.functions, policies: &self.policies }
     }
 
     /// Reserves the memory that evaluating `request` takes. Its datoms are about as large as its forms.
@@ -343,8 +335,7 @@ impl Engine for DbEngine {
         author: &Author,
         datoms: bool,
     ) -> Result<v1::TransactionReport, Error> {
-        let report = annals_transactions::report(&self.policies, value, receipt, author, datoms)?;
-        Ok(v1::TransactionReport { warnings: self.warnings.of(receipt, author), ..report })
+        annals_transactions::report(&self.policies, value, receipt, author, datoms)
     }
 }
 

@@ -123,7 +123,7 @@ async fn receive(
 ) -> Result<Status> {
     let mut update = Update::default();
     loop {
-        if let Some(advance) = update.add(response, &shared.client)? {
+        if let Some(advance) = update.add(response)? {
             shared.apply(std::mem::take(&mut update), advance)?;
         }
         response = match next_response(&mut responses).await {

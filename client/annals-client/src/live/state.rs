@@ -14,7 +14,6 @@ use crate::Result;
 use crate::client::Client;
 use crate::session_basis::SessionBasis;
 use crate::transact::{Report, TxId, outcome};
-use crate::warnings::Warning;
 
 /// One session.
 pub(super) struct Shared {
@@ -53,9 +52,8 @@ pub(super) struct Slot {
     resume_token: Bytes,
     /// `None` until the first change.
     pub(super) current: Option<Current>,
-    /// The error with which the server, or a warning in strict mode, has ended the subscription.
+    /// The error with which the server has ended the subscription.
     pub(super) ended: Option<Error>,
-    pub(super) warnings: Vec<Warning>,
     changed: Arc<Notify>,
 }
 
@@ -100,7 +98,6 @@ impl Shared {
         let record =
             if update.outcomes.is_empty() { SessionBasis::record } else { SessionBasis::record_write };
         record(&self.client.shared.basis, &self.database, &advance.incarnation, advance.basis_t);
-        update.changes.iter().for_each(|change| self.accept_warnings(&change.message));
         let mut state = self.state();
         for change in update.changes {
             // A subscription that was just removed can still be mentioned.
@@ -120,28 +117,6 @@ impl Shared {
         }
         self.set_connection(ConnectionState::Connected);
         Ok(())
-    }
-
-    /// Reports the warnings of a change. The lock is not held meanwhile, because a handler may use the session.
-    fn accept_warnings(&self, change: &v1::LiveChange) {
-        if change.warnings.is_empty() {
-            return;
-        }
-        let known =
-            self.state().slots.get(&change.id).map(|it| (it.subject.text().to_owned(), it.warnings.clone()));
-        let Some((text, known)) = known else { return };
-        let accepted = self.client.accept_warnings(&text, &change.warnings, &known);
-        let state = &mut *self.state();
-        match (state.slots.get_mut(&change.id), accepted) {
-            (Some(slot), Ok(new)) => slot.warnings.extend(new),
-            (Some(slot), Err(error)) => {
-                slot.ended.get_or_insert(error);
-                slot.changed.notify_one();
-                state.to_unsubscribe.push(change.id);
-                self.unsent.notify_one();
-            }
-            (None, _) => {}
-        }
     }
 
     pub(super) fn set_connection(&self, new: ConnectionState) {
@@ -173,7 +148,6 @@ impl State {
             resume_token: Bytes::new(),
             current: None,
             ended: None,
-            warnings: Vec::new(),
             changed: changed.clone(),
         };
         self.slots.insert(self.last_id, slot);

@@ -34,15 +34,6 @@ impl Subject {
         Subject(subscription::Subject::Scope(v1::LiveScope { query, inputs: inputs(args), pattern }))
     }
 
-    /// The query or the pull pattern.
-    pub(super) fn text(&self) -> &str {
-        match &self.0 {
-            subscription::Subject::Query(v1::LiveQuery { query, .. })
-            | subscription::Subject::Scope(v1::LiveScope { query, .. }) => query,
-            subscription::Subject::Pull(pull) => &pull.pattern,
-        }
-    }
-
     /// The protocol message that subscribes to this subject under `id`, without a resume token.
     #[must_use]
     pub fn message(&self, id: u64) -> v1::Subscription {

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::state::{Current, State};
 use super::{Rows, RowsChange, Scope, ScopeChange, Session, Subject};
-use crate::{Result, Warning};
+use crate::Result;
 
 /// The result of a subscription: [`Rows`] or [`Scope`].
 pub trait LiveResult: Clone + Default {
@@ -62,12 +62,6 @@ impl<R: LiveResult> Subscription<R> {
     #[must_use]
     pub fn session(&self) -> &Session {
         &self.session
-    }
-
-    /// The likely mistakes in the subscription that have been found so far.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<Warning> {
-        self.session.shared.state().slots.get(&self.id).map(|slot| slot.warnings.clone()).unwrap_or_default()
     }
 
     /// Waits for the first result, or until the result differs from that of the previous snapshot. All updates since

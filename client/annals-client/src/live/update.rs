@@ -7,7 +7,7 @@ use tonic::codegen::Bytes;
 
 use crate::results::{Row, rows_of};
 use crate::transact::Report;
-use crate::{Client, Code, Error, Result};
+use crate::{Code, Error, Result};
 
 /// The changes and outcomes that have arrived since the last advance.
 #[derive(Default)]
@@ -27,11 +27,7 @@ pub(super) struct Change {
 
 impl Update {
     /// Adds a response. Returns its advance, which completes the update.
-    pub(super) fn add(
-        &mut self,
-        response: v1::LiveResponse,
-        client: &Client,
-    ) -> Result<Option<v1::LiveAdvance>> {
+    pub(super) fn add(&mut self, response: v1::LiveResponse) -> Result<Option<v1::LiveAdvance>> {
         for mut message in response.changes {
             let decode = |chunk: Option<v1::Chunk>| chunk.as_ref().map_or(Ok(Vec::new()), rows_of);
             let rows = decode(message.rows.take())?;
@@ -40,10 +36,7 @@ impl Update {
         }
         for v1::LiveOutcome { tx_id, outcome, .. } in response.outcomes {
             let outcome = match outcome {
-                Some(Outcome::Committed(report)) => {
-                    client.note_warnings(&report);
-                    Report::of(report, false)
-                }
+                Some(Outcome::Committed(report)) => Report::of(report, false),
                 Some(Outcome::Rejected(status)) => Err(error_of(status)),
                 None => {
                     return Err(Error::new(Code::Internal, "a transaction has an unknown kind of outcome"));

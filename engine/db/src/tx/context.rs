@@ -4,8 +4,6 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use annals_edn::Error;
-
 use super::functions::{Functions, NoFunctions};
 use super::guard::Guard;
 use super::limits::Limits;
@@ -33,8 +31,6 @@ pub struct Context<'a> {
     pub supervisor: Option<&'a Arc<dyn Supervisor>>,
     /// Set by a writer, which cannot wait for a long scan of the log. Otherwise a scan runs to its end.
     pub log_scans: Option<&'a RefCell<LogScans>>,
-    /// Receives the [warnings](super::Expansion::warnings) of transaction functions, without repetitions.
-    pub warnings: Option<&'a RefCell<Vec<Error>>>,
 }
 
 /// Lets the caller of a transaction interrupt its evaluation.
@@ -58,7 +54,6 @@ impl Default for Context<'_> {
             guard: None,
             supervisor: None,
             log_scans: None,
-            warnings: None,
         }
     }
 }

@@ -88,8 +88,6 @@ pub struct Expansion {
     pub tx_data: Edn,
     /// by ascending form; may be empty if no two of them can be about the same value
     pub updates: Vec<Update>,
-    /// a `PULL_TRUNCATED` warning for each attribute that its `:where` has read only in part
-    pub warnings: Vec<Error>,
 }
 
 /// A value in a returned form that may have been computed from an old value of the same attribute.
@@ -237,7 +235,6 @@ pub(super) struct Caller<'a> {
     pub(super) guard: Option<Guard<'a>>,
     pub(super) supervisor: Option<&'a dyn Supervisor>,
     pub(super) log_scans: Option<&'a RefCell<LogScans>>,
-    warnings: Option<&'a RefCell<Vec<Error>>>,
     pub(super) fuel: Fuel,
     /// the fuel that is left for [`Caller::ahead`]
     spare_fuel: Cell<u64>,
@@ -252,7 +249,6 @@ impl<'a> Caller<'a> {
             guard: context.guard,
             supervisor: context.supervisor.map(|supervisor| &**supervisor as _),
             log_scans: context.log_scans,
-            warnings: context.warnings,
             fuel: Fuel::new(context.limits.fuel),
             spare_fuel: Cell::new(context.limits.fuel / SPARE_FUEL_SHARE),
             tempids: Cell::new(0),
@@ -264,7 +260,7 @@ impl<'a> Caller<'a> {
         self.functions.ahead(&|functions| {
             let (spare, tempids) = (self.spare_fuel.get(), Cell::new(0));
             let (fuel, spare_fuel) = (Fuel::new(spare), Cell::new(spare));
-            let copy = Caller { functions, warnings: None, fuel, spare_fuel, tempids, ..*self };
+            let copy = Caller { functions, fuel, spare_fuel, tempids, ..*self };
             hint(&copy);
             self.spare_fuel.set(copy.fuel.left().saturating_sub(spare.saturating_sub(copy.spare_fuel.get())));
         });
@@ -285,16 +281,7 @@ impl<'a> Caller<'a> {
         self.fuel.burn(1)?;
         let supervisor = self.supervisor;
         let call = Call { db, args, fuel: &self.fuel, tempids: &self.tempids, entity_of_tempid, supervisor };
-        let expansion = self.call_acting(function, call)?;
-        if let Some(known) = self.warnings {
-            let mut known = known.borrow_mut();
-            for warning in &expansion.warnings {
-                if known.iter().all(|it| it.message() != warning.message()) {
-                    known.push(warning.clone());
-                }
-            }
-        }
-        Ok(expansion)
+        self.call_acting(function, call)
     }
 
     /// As [`Caller::call`], for a result that does not become part of the transaction.

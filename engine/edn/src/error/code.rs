@@ -370,12 +370,6 @@ codes! {
         NotRevertible => "NOT_REVERTIBLE",
             "A transaction cannot be reverted completely, for example because it changed the schema or a part of it has been excised.",
             "Read the transaction with `annals log`, and write the changes that you want in an ordinary transaction.";
-        StrictWarning => "STRICT_WARNING",
-            "A read has a warning, and the client is in strict mode.",
-            "Follow the hint. The detail `warning` has the code, which docs/pitfalls.md explains. If the read is correct, ignore that code.";
-        TruncatedRead => "TRUNCATED_READ",
-            "A serializable transaction patches an attribute of which it has read only the first 1,000 values.",
-            "The patch would retract the others. Pull the attribute with `:limit nil`, or change single values with `:db/add` and `:db/retract`.";
         CallConflict => "CALL_CONFLICT",
             "A call of a stored function reads or changes what another part of the same transaction changes. All calls read the state before the transaction, so an update would be lost.",
             "Send each call as its own transaction. To commit them atomically, make each call a separate write of a serializable transaction, in which a write sees the earlier ones.";

@@ -1,15 +1,13 @@
 //! What a subscription evaluates, and the keys under which its result is shared and resumed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, read_one};
 use annals_live::{Subject, ViewKey};
 use annals_peer::Database;
 use annals_peer::db::{Actor, Db};
 use annals_peer::query;
-use annals_peer::query::MAX_WARNINGS;
 use annals_results::Statement;
-use annals_results::{statement_observations, statement_warnings};
 use annals_server::Caller;
 use annals_server::auth::RowPolicy;
 use annals_wire::error_location::in_field;
@@ -61,22 +59,8 @@ pub(super) struct Definition {
     pub(super) key: ViewKey,
     /// Identifies the subject, independently of the caller.
     pub(super) request: [u8; 16],
-    /// Its likely mistakes so far, or `None` until it has been bound. The list only grows.
-    warnings: Mutex<Option<Vec<KnownWarning>>>,
     bytes: usize,
 }
-
-struct KnownWarning {
-    detail: v1::WarningDetail,
-    /// Whether it depends on the data, and not only on the schema.
-    is_observed: bool,
-    /// Whether the latest evaluation has confirmed it.
-    is_current: bool,
-}
-
-/// The warnings of a definition that one subscription has been sent, by their index.
-#[derive(Default)]
-pub(super) struct SentWarnings(Vec<usize>);
 
 impl Lens {
     /// Resolves the database of a stream.
@@ -160,7 +144,6 @@ impl Lens {
             _cached: cached,
             key: blake3::keyed_hash(self.rights.as_bytes(), request.as_bytes()).into(),
             request: *request.as_bytes().first_chunk().expect("a hash has 32 bytes"),
-            warnings: Mutex::default(),
             bytes,
         })
     }
@@ -198,67 +181,9 @@ impl Restriction {
     }
 }
 
-impl Definition {
-    /// Takes the warnings that an evaluation has reported to its job. They replace those of earlier evaluations.
-    pub(super) fn set_observed_warnings(&self, observed: Vec<Error>) {
-        let observed = statement_observations(&self.statement, observed);
-        let Some(known) = &mut *self.warnings() else { return };
-        known
-            .iter_mut()
-            .filter(|it| it.is_observed)
-            .for_each(|it| it.is_current = observed.contains(&it.detail));
-        for detail in observed {
-            if known.iter().filter(|it| it.is_observed).count() < MAX_WARNINGS
-                && known.iter().all(|it| it.detail != detail)
-            {
-                known.push(KnownWarning { detail, is_observed: true, is_current: true });
-            }
-        }
-    }
-
-    /// The current warnings that have not been `sent`. Adds them to those.
-    pub(super) fn unsent_warnings(&self, SentWarnings(sent): &mut SentWarnings) -> Vec<v1::WarningDetail> {
-        let mut unsent = Vec::new();
-        for (at, warning) in self.warnings().iter().flatten().enumerate() {
-            if warning.is_current && !sent.contains(&at) {
-                sent.push(at);
-                unsent.push(warning.detail.clone());
-            }
-        }
-        unsent
-    }
-
-    /// Finds the warnings about the request, and later withdraws those that a change of the schema has outdated.
-    fn check_request(&self, subject: &Subject, db: &Db) {
-        let may_be_outdated = |it: &KnownWarning| it.is_current && !it.is_observed;
-        if self.warnings().as_ref().is_some_and(|known| !known.iter().any(may_be_outdated)) {
-            return;
-        }
-        let found = statement_warnings(&self.statement, subject, db);
-        match &mut *self.warnings() {
-            Some(known) => {
-                known
-                    .iter_mut()
-                    .filter(|it| !it.is_observed)
-                    .for_each(|it| it.is_current &= found.contains(&it.detail));
-            }
-            unbound => {
-                let known = |detail| KnownWarning { detail, is_observed: false, is_current: true };
-                *unbound = Some(found.into_iter().map(known).collect());
-            }
-        }
-    }
-
-    fn warnings(&self) -> MutexGuard<'_, Option<Vec<KnownWarning>>> {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl annals_live::Definition for Definition {
     fn bind(&self, db: &Db) -> Result<Subject> {
-        let subject = self.statement.bind(self.lens.apply(db)?, self.lens.plans.resources.as_ref())?;
-        self.check_request(&subject, db);
-        Ok(subject)
+        self.statement.bind(self.lens.apply(db)?, self.lens.plans.resources.as_ref())
     }
 
     fn bytes(&self) -> usize {

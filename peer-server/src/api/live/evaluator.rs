@@ -140,7 +140,6 @@ impl Runner {
     fn evaluate(&self, evaluation: &Evaluation<Definition>, payer: &Payer) -> Result<Evaluated> {
         let (definition, accounts) = (evaluation.definition(), &self.api.live.accounts);
         let outcome = self.run(|context| evaluation.run(context));
-        definition.set_observed_warnings(self.job.observations.take_warnings());
         let evaluated = match outcome {
             Ok(evaluated) => {
                 evaluated.map_error(|error| self.job.failure(definition.statement.located(error)))

@@ -9,7 +9,6 @@ pub mod parked;
 pub mod query;
 pub(crate) mod seal;
 pub mod token;
-mod warnings;
 
 pub use annals_results::texts as places;
 use annals_wire::v1;
@@ -73,18 +72,10 @@ pub trait Sink {
         true
     }
 
-    /// The number of rows that the page of the row after the next `ahead` rows has left. It is at least 1.
-    fn page_rows(&self, _ahead: u64) -> u64 {
-        u64::MAX
-    }
-
     /// Whether the reader is expected to take all rows, instead of stopping after a page.
     fn takes_all_rows(&self) -> bool {
         self.chunk_rows() == usize::MAX
     }
-
-    /// Adds warnings to the chunk of the row after the next `ahead` rows, unless its page or stream already has them.
-    fn warn(&mut self, _ahead: u64, _warnings: Vec<v1::WarningDetail>) {}
 
     /// Records that a read can resume at `lead` to continue after the next `ahead` rows.
     fn mark(&mut self, ahead: u64, lead: Lead);

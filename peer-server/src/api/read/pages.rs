@@ -89,7 +89,6 @@ impl Api {
             }
         }
         let (job, version) = (read.job.clone(), read.version.clone());
-        job.observations.set_paged();
         let mut events = self.start_on(Thread::Worker, read, RowLimit { rows, origin: first }).await?;
         let Some(Event::Header(header)) = events.next().await.transpose()? else { return Err(worker_lost()) };
         let parking = parking_of(version.is_versioned());

@@ -142,8 +142,6 @@ pub struct Resolver<'a> {
     /// The name of the first database that was resolved.
     first: String,
     speculates: bool,
-    /// The warnings about each of the latest speculative transactions.
-    warnings: Vec<Vec<v1::WarningDetail>>,
     /// Whether a filter or a policy applies to any value.
     has_predicates: bool,
     started: Instant,
@@ -173,7 +171,6 @@ impl<'a> Resolver<'a> {
             held: Vec::new(),
             first: String::new(),
             speculates: false,
-            warnings: Vec::new(),
             has_predicates: false,
             started: Instant::now(),
             transaction: None,
@@ -323,9 +320,7 @@ impl<'a> Resolver<'a> {
         let actor = Actor { dialect: self.caller.dialect(), ..actor_of(self.caller.principal()) };
         let speculator = Speculator::new(self.api, actor, restriction);
         let run = move |supervisor: &_| speculator.run(&db, &transactions, now, &field, supervisor);
-        let (speculation, warnings) = self.speculate(run).await?;
-        self.warnings = warnings;
-        Ok(speculation)
+        self.speculate(run).await
     }
 
     /// Runs the evaluation of speculative transactions as a job.
@@ -336,10 +331,6 @@ impl<'a> Resolver<'a> {
         let job = self.job("speculate", String::new());
         let supervisor: Arc<dyn Supervisor> = Arc::new(job.clone());
         self.api.workers.call(job, self.deadline, move || run(&supervisor)).await
-    }
-
-    pub(super) fn take_warnings(&mut self) -> Vec<Vec<v1::WarningDetail>> {
-        std::mem::take(&mut self.warnings)
     }
 
     /// The database and the committed value that `wanted` names, not yet restricted.

@@ -5,7 +5,6 @@
 //! database value in a request can have them. Their number is limited, and each is subject to the transaction limits
 //! and fuel, and to the write policy of the caller.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,14 +12,12 @@ use annals_edn::{Code, Edn, Error};
 use annals_peer::db::{Actor, Context, Db, EntityId, Limits, Supervisor, TxBody};
 use annals_peer::query::Datalog;
 use annals_server::process::memory::RequestMemory;
-use annals_transactions::function_warnings;
 use annals_transactions::serializable::{Snapshot, Writes};
 use annals_wire::db::{datoms_of, incarnation_to_wire, tx_data};
 use annals_wire::error_location::in_field;
 use annals_wire::footprint::edn_bytes;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
-use annals_wire::warning_to_wire;
 
 use super::plans::Plans;
 use super::policy::Restriction;
@@ -59,8 +56,7 @@ impl Speculator {
     }
 
     /// Evaluates `transactions` in order on a branch of `db`. `now` is their instant, by default the current time.
-    /// `field` is their location in the request. The result has only the facts that the principal can read. It
-    /// comes with the warnings about each transaction.
+    /// `field` is their location in the request. The result has only the facts that the principal can read.
     ///
     /// # Errors
     /// The error of the first transaction that fails, with its index in the detail `with`.
@@ -71,7 +67,7 @@ impl Speculator {
         now: Option<i64>,
         field: &str,
         supervisor: &Arc<dyn Supervisor>,
-    ) -> Result<(Speculation, Vec<Vec<v1::WarningDetail>>)> {
+    ) -> Result<Speculation> {
         let count = transactions.len();
         if count > MAX_TRANSACTIONS {
             let message =
@@ -82,9 +78,7 @@ impl Speculator {
         }
         let now = now.unwrap_or_else(clock);
         let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
-        let mut warnings = Vec::with_capacity(count);
-        let truncated = RefCell::default();
-        let context = self.supervised_context(now, supervisor, &truncated);
+        let context = Context { supervisor: Some(supervisor), ..self.context(now) };
         for (at, given) in transactions.iter().enumerate() {
             let before = &speculation.db;
             let text = text_of(given);
@@ -99,12 +93,10 @@ impl Speculator {
                 |error| in_field(error, format_args!("{field}[{at}]"), text).without_span().with("with", at);
             let tx_data = tx_data(before, given).map_err(locate)?;
             let (after, body) = self.transact(before, &tx_data, &context, false).map_err(locate)?;
-            let found = function_warnings(&truncated.take());
-            warnings.push(found.into_iter().map(|it| warning_to_wire(&locate(it))).collect());
             speculation.db = after;
             speculation.bodies.push(body);
         }
-        Ok((self.restricted(speculation)?, warnings))
+        self.restricted(speculation)
     }
 
     /// Returns the unrestricted value after one transaction, and its effects. With `explain`, a rejection by the policy
@@ -130,36 +122,19 @@ impl Speculator {
         writes: &[v1::TransactionData],
         snapshot: &Snapshot,
         supervisor: &Arc<dyn Supervisor>,
-    ) -> Result<(Speculation, Vec<v1::WarningDetail>)> {
+    ) -> Result<Speculation> {
         let parsed: usize = writes.iter().filter_map(text_of).map(|text| edn_bytes(text.as_bytes())).sum();
         let datoms = parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES));
         let _reservation = EVALUATIONS.reserve_blocking(parsed + datoms, 0)?;
-        let truncated = RefCell::default();
-        let context = self.supervised_context(snapshot.started_ms(), supervisor, &truncated);
+        let context = Context { supervisor: Some(supervisor), ..self.context(snapshot.started_ms()) };
         let policy = self.restriction.as_ref().map(Restriction::policy);
         let evaluator = Writes::new(&self.plans.policies, &context, &self.actor, policy);
         let (db, body) = evaluator.apply(db, writes, snapshot.seed(), "database.transaction")?.preview()?;
-        let warnings = function_warnings(&truncated.take()).iter().map(warning_to_wire).collect();
-        Ok((self.restricted(Speculation { db, bodies: vec![body] })?, warnings))
+        self.restricted(Speculation { db, bodies: vec![body] })
     }
 
     pub(crate) fn context(&self, now: i64) -> Context<'_> {
         Context { now, limits: self.limits, functions: &*self.functions, ..Context::default() }
-    }
-
-    fn supervised_context<'a>(
-        &'a self,
-        now: i64,
-        supervisor: &'a Arc<dyn Supervisor>,
-        warnings: &'a RefCell<Vec<Error>>,
-    ) -> Context<'a> {
-        // A warning may reveal hidden values.
-        let is_restricted = self.restriction.as_ref().is_some_and(|it| it.policy().read.is_some());
-        Context {
-            supervisor: Some(supervisor),
-            warnings: (!is_restricted).then_some(warnings),
-            ..self.context(now)
-        }
     }
 
     pub(super) fn restricted(&self, speculation: Speculation) -> Result<Speculation> {

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::query::Governor;
-use annals_peer::query::MAX_WARNINGS;
 use annals_transport::child_span;
 use annals_wire::sizes::checked;
 use annals_wire::{Message, v1};
@@ -127,19 +126,7 @@ pub(super) struct ChunkSender<'a> {
     /// The last mark within the rows that were sent.
     passed: Option<Mark>,
     ahead: VecDeque<Mark>,
-    warnings: RowWarnings,
     channel: EventChannel,
-}
-
-/// The warnings about the rows of a result.
-#[derive(Default)]
-struct RowWarnings {
-    /// those of the latest page that has any, or of the whole stream
-    known: Vec<v1::WarningDetail>,
-    /// the number of rows up to the end of that page
-    page_end: u64,
-    /// each with the number of rows that precede its row
-    unsent: Vec<(u64, v1::WarningDetail)>,
 }
 
 /// A position in the result, and the lead from which a read can resume there.
@@ -168,11 +155,7 @@ impl Sink for ChunkSender<'_> {
     }
 
     fn chunk_rows(&self) -> usize {
-        usize::try_from(self.rows_to_limit(0)).unwrap_or(usize::MAX)
-    }
-
-    fn page_rows(&self, ahead: u64) -> u64 {
-        if self.job.observations.is_paged() { self.rows_to_limit(ahead) } else { u64::MAX }
+        usize::try_from(self.rows_to_limit()).unwrap_or(usize::MAX)
     }
 
     fn row_format(&self) -> u32 {
@@ -183,9 +166,6 @@ impl Sink for ChunkSender<'_> {
         if Instant::now() >= self.delivery.deadline {
             return Err(out_of_time());
         }
-        let end = self.rows + u64::from(chunk.row_count);
-        let due = self.warnings.unsent.extract_if(.., |(row, _)| *row < end || !more);
-        chunk.warnings = due.map(|(_, warning)| warning).collect();
         let bytes = chunk.encoded_len();
         self.job.usage.bytes_sent.fetch_add(bytes as u64, Relaxed);
         if more && !self.job.abandon_inline() {
@@ -227,22 +207,6 @@ impl Sink for ChunkSender<'_> {
         self.job.reason().cloned().map_or(Ok(()), Err)
     }
 
-    fn warn(&mut self, ahead: u64, mut warnings: Vec<v1::WarningDetail>) {
-        if warnings.is_empty() {
-            return;
-        }
-        let row = self.rows + ahead;
-        let end = row.saturating_add(self.page_rows(ahead));
-        let RowWarnings { known, page_end, unsent } = &mut self.warnings;
-        if std::mem::replace(page_end, end) != end {
-            known.clear();
-        }
-        warnings.retain(|warning| !known.contains(warning));
-        warnings.truncate(MAX_WARNINGS - known.len());
-        known.extend_from_slice(&warnings);
-        unsent.extend(warnings.into_iter().map(|warning| (row, warning)));
-    }
-
     fn mark(&mut self, ahead: u64, lead: Lead) {
         let rows = self.delivery.rows_before + self.rows + ahead;
         let is_far = self.ahead.back().is_none_or(|last| last.rows + MARK_ROWS <= rows);
@@ -262,14 +226,13 @@ impl<'a> ChunkSender<'a> {
     ) -> ChunkSender<'a> {
         let passed = delivery.lead.clone().map(|lead| Mark { rows: delivery.rows_before, lead });
         let channel = EventChannel::Opening(first, Vec::with_capacity(3));
-        let (ahead, warnings) = Default::default();
-        ChunkSender { delivery, limit, job, slot, rows: 0, passed, ahead, warnings, channel }
+        ChunkSender { delivery, limit, job, slot, rows: 0, passed, ahead: VecDeque::new(), channel }
     }
 
-    /// The number of rows from the one after the next `ahead` rows to the next end that the limit demands.
-    fn rows_to_limit(&self, ahead: u64) -> u64 {
+    /// The number of rows up to the next end that the limit demands.
+    fn rows_to_limit(&self) -> u64 {
         let RowLimit { rows, origin } = self.limit;
-        let since_origin = (self.delivery.rows_before + self.rows + ahead).saturating_sub(origin);
+        let since_origin = (self.delivery.rows_before + self.rows).saturating_sub(origin);
         since_origin.checked_rem(rows).map_or(u64::MAX, |sent| rows - sent)
     }
 

@@ -80,9 +80,9 @@ impl Api {
         let plans = self.plans.clone();
         let work = move |db: &Db, job: &Job, token: NextToken| {
             let parsed = plans.pattern(&request.pattern);
-            let (values, warnings) = cursor::query::pull(db, &request, parsed, job)?;
-            let ((incarnation, basis_t), transaction_token) = (basis(db), token.after(job).issue()?);
-            Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token, warnings })
+            let values = cursor::query::pull(db, &request, parsed, job)?;
+            let ((incarnation, basis_t), transaction_token) = (basis(db), token.issue()?);
+            Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token })
         };
         let hint = "pull fewer entities at once, or pull in a query, whose result is streamed";
         self.prepare_unary(caller, ("pull", pattern, thread), database, (timeout_ms, max_bytes, hint), work)
@@ -168,9 +168,7 @@ impl Api {
         let token = resolver.join(request.database.as_ref(), true).await?;
         let (basis, speculation) = resolver.with(request.database.as_ref()).await?;
         let mut left = limit(request.answer_bytes);
-        let mut warnings = resolver.take_warnings().into_iter();
         let fit = |report| {
-            let report = v1::TransactionReport { warnings: warnings.next().unwrap_or_default(), ..report };
             let report = fitted(report, left);
             left = left.saturating_sub(report.encoded_len());
             report

@@ -7,9 +7,9 @@ use annals_transport::Role::{self, Admin, Reader, Writer};
 use http::Method;
 pub use parameters::{ACCESS_TOKEN, DATABASE_INPUT, Kind, Parameter};
 use parameters::{
-    BASIS, CHANGES, DATA, DATOMS, DOCUMENT_FORMAT, ENTITIES, EXPLAIN, FILTERS, IGNORE_WARNINGS, INCARNATION,
-    INDEX_PULL, KEYS, LOG, OMIT_DATOMS, OPTIONS, PAGES, PATTERN, QUERY, RESENT, ROW_FORMAT, SERIALIZABLE,
-    STRICT_WARNINGS, TIMEOUT, TYPED, VIEW, WINDOW, WITH,
+    BASIS, CHANGES, DATA, DATOMS, DOCUMENT_FORMAT, ENTITIES, EXPLAIN, FILTERS, INCARNATION, INDEX_PULL, KEYS,
+    LOG, OMIT_DATOMS, OPTIONS, PAGES, PATTERN, QUERY, RESENT, ROW_FORMAT, SERIALIZABLE, TIMEOUT, TYPED, VIEW,
+    WINDOW, WITH,
 };
 
 /// JSON, the default format.
@@ -148,8 +148,6 @@ pub static OPERATIONS: &[Operation] = &[
             TIMEOUT,
             ROW_FORMAT,
             TYPED,
-            STRICT_WARNINGS,
-            IGNORE_WARNINGS,
         ],
         formats: ROW_FORMATS,
         action: Action::Read(Read::Query),
@@ -172,8 +170,6 @@ pub static OPERATIONS: &[Operation] = &[
             TIMEOUT,
             ROW_FORMAT,
             TYPED,
-            STRICT_WARNINGS,
-            IGNORE_WARNINGS,
         ],
         formats: ROW_FORMATS,
         action: Action::Read(Read::Pull),
@@ -243,8 +239,6 @@ pub static OPERATIONS: &[Operation] = &[
             TIMEOUT,
             ROW_FORMAT,
             TYPED,
-            STRICT_WARNINGS,
-            IGNORE_WARNINGS,
         ],
         formats: ROW_FORMATS,
         action: Action::Read(Read::IndexPull),
@@ -297,17 +291,7 @@ pub static OPERATIONS: &[Operation] = &[
         path: "/v1/databases/{database}/transact",
         route: needs("v1/transact", Writer),
         summary: "Commit a transaction, at most once for each Idempotency-Key",
-        parameters: &[
-            DATA,
-            INCARNATION,
-            OMIT_DATOMS,
-            RESENT,
-            SERIALIZABLE,
-            TIMEOUT,
-            DOCUMENT_FORMAT,
-            TYPED,
-            IGNORE_WARNINGS,
-        ],
+        parameters: &[DATA, INCARNATION, OMIT_DATOMS, RESENT, SERIALIZABLE, TIMEOUT, DOCUMENT_FORMAT, TYPED],
         formats: DOCUMENT_FORMATS,
         action: Action::Transact,
     },
@@ -327,8 +311,6 @@ pub static OPERATIONS: &[Operation] = &[
             TIMEOUT,
             DOCUMENT_FORMAT,
             TYPED,
-            STRICT_WARNINGS,
-            IGNORE_WARNINGS,
         ],
         formats: DOCUMENT_FORMATS,
         action: Action::Speculate,

@@ -20,7 +20,6 @@ use super::request::routing::Target;
 use super::request::{Translated, is_get, messages, translated};
 use super::response::format::Format;
 use super::response::rows::ResultEncoder;
-use super::response::warnings::WarningFilter;
 use super::response::{Basis, NEXT_HEADER, count, set_header};
 use crate::Result;
 use crate::api::read::stream::{Event, Events};
@@ -51,7 +50,6 @@ struct Reading<'a> {
     read: Read,
     format: Format,
     places: Arc<Places>,
-    warnings: WarningFilter,
 }
 
 pub(super) async fn serve(
@@ -61,13 +59,10 @@ pub(super) async fn serve(
     read: Read,
 ) -> Result<Response> {
     let Target { operation, database, .. } = target;
-    let Translated { request: (request, warnings), format, places } =
-        translated(&mut exchange, operation, move |parameters| {
-            Ok((translate(read, database, parameters)?, WarningFilter::of(parameters)?))
-        })
-        .await?;
+    let Translated { request, format, places } =
+        translated(&mut exchange, operation, move |parameters| translate(read, database, parameters)).await?;
     let (caller, places) = (exchange.caller()?, Arc::new(places));
-    let reading = Reading { shared, exchange: &exchange, caller, read, format, places, warnings };
+    let reading = Reading { shared, exchange: &exchange, caller, read, format, places };
     reading.serve(request).await.map_err(|error| reading.places.locate(error))
 }
 
@@ -103,26 +98,14 @@ impl Reading<'_> {
                 self.run(api.prepare_page(caller, request).await?, |events| self.page(events)).await
             }
             Request::Pull(request, shape) => {
-                let write = |v1::PullResponse {
-                                 incarnation,
-                                 basis_t,
-                                 values,
-                                 transaction_token,
-                                 warnings,
-                             }| {
-                    self.stream(as_events(shape, (incarnation, basis_t), values, transaction_token, warnings))
+                let write = |v1::PullResponse { incarnation, basis_t, values, transaction_token }| {
+                    self.stream(as_events(shape, (incarnation, basis_t), values, transaction_token))
                 };
                 self.run(api.prepare_pull(caller, request).await?, write).await
             }
             Request::Entity(request, shape) => {
                 let write = |v1::EntityResponse { incarnation, basis_t, values, transaction_token }| {
-                    self.stream(as_events(
-                        shape,
-                        (incarnation, basis_t),
-                        values,
-                        transaction_token,
-                        Vec::new(),
-                    ))
+                    self.stream(as_events(shape, (incarnation, basis_t), values, transaction_token))
                 };
                 self.run(api.prepare_entity(caller, request).await?, write).await
             }
@@ -149,17 +132,15 @@ impl Reading<'_> {
             return Ok(response);
         }
         let result = prepared.run().await?;
-        Ok(validator.apply(self.warnings.apply(write(result).await?)))
+        Ok(validator.apply(write(result).await?))
     }
 
-    async fn stream(&self, events: Events) -> Result<Response> {
-        let mut events = self.warnings.filter(events);
+    async fn stream(&self, mut events: Events) -> Result<Response> {
         let (basis, encoder) = self.begin(&mut events).await?;
         Ok(basis.apply(respond(self.format.content_type(), events, encoder).await?))
     }
 
-    async fn page(&self, events: Events) -> Result<Response> {
-        let mut events = self.warnings.filter(events);
+    async fn page(&self, mut events: Events) -> Result<Response> {
         let (basis, mut encoder) = self.begin(&mut events).await?;
         let (mut out, mut token) = (Vec::new(), None);
         while let Some(event) = events.next().await.transpose()? {
@@ -234,14 +215,13 @@ fn as_events(
     (incarnation, basis_t): (Bytes, u64),
     values: Vec<v1::Value>,
     transaction_token: Bytes,
-    warnings: Vec<v1::WarningDetail>,
 ) -> Events {
     let columns = vec![v1::ColumnInfo { name: "entity".to_owned(), r#type: String::new() }];
     let header =
         v1::ResultHeader { shape: shape.into(), columns, incarnation, basis_t, ..Default::default() };
     let row_count = values.len() as u32;
     let columns = vec![v1::Column { kind: Some(v1::column::Kind::Values(v1::ValueList { values })) }];
-    let chunk = v1::Chunk { row_count, columns, warnings, ..v1::Chunk::default() };
+    let chunk = v1::Chunk { row_count, columns, ..v1::Chunk::default() };
     let trailer = v1::ResultTrailer { transaction_token, ..Default::default() };
     let events = [Event::Header(header), Event::Chunk(chunk), Event::Trailer(trailer)];
     Box::pin(stream::iter(events.map(Ok)))

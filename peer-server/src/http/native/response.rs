@@ -1,10 +1,8 @@
-//! Writes responses: `format` has the formats and small documents, `rows` streamed results, `problem` errors, and
-//! `warnings` likely mistakes.
+//! Writes responses: `format` has the formats and small documents, `rows` streamed results, and `problem` errors.
 
 pub(super) mod format;
 pub(super) mod problem;
 pub(super) mod rows;
-pub(super) mod warnings;
 
 use annals_edn::Edn;
 use annals_server::front_end::Response;

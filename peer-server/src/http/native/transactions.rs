@@ -13,7 +13,6 @@ use super::request::{Translated, messages, translated};
 use super::response::format::{Format, Syntax};
 use super::response::problem::TX_ID;
 use super::response::rows::Items;
-use super::response::warnings::{WarningFilter, warnings_field};
 use super::response::{Basis, count, or_nil, transaction_field, uuid};
 use crate::Result;
 use crate::api::Api;
@@ -26,42 +25,35 @@ const INLINE_DATOMS: u64 = 4096;
 pub(super) async fn transact(api: &Api, mut exchange: Exchange, target: Target) -> Result<Response> {
     let id = idempotency_key(exchange.head())?.unwrap_or_else(Uuid::now_v7);
     let Target { operation, database, .. } = target;
-    let Translated { request: (request, filter), format, places } =
-        translated(&mut exchange, operation, move |parameters| {
-            let mut data = parameters.take("data", Argument::transaction)?;
-            if let Some(mut state) = messages::transaction(parameters)? {
-                state.writes.extend(data);
-                data =
-                    Some(v1::TransactionData { data: Some(v1::transaction_data::Data::Transaction(state)) });
-            }
-            let request = v1::TransactRequest {
-                database,
-                incarnation: messages::incarnation(parameters)?,
-                tx_id: Bytes::copy_from_slice(id.as_bytes()),
-                data,
-                timeout_ms: messages::timeout_ms(parameters)?,
-                omit_datoms: parameters.take("omit_datoms", Argument::boolean)?.unwrap_or_default(),
-                resent: parameters.take("resent", Argument::boolean)?.unwrap_or_default(),
-                ..v1::TransactRequest::default()
-            };
-            Ok((request, WarningFilter::of(parameters)?))
+    let Translated { request, format, places } = translated(&mut exchange, operation, move |parameters| {
+        let mut data = parameters.take("data", Argument::transaction)?;
+        if let Some(mut state) = messages::transaction(parameters)? {
+            state.writes.extend(data);
+            data = Some(v1::TransactionData { data: Some(v1::transaction_data::Data::Transaction(state)) });
+        }
+        Ok(v1::TransactRequest {
+            database,
+            incarnation: messages::incarnation(parameters)?,
+            tx_id: Bytes::copy_from_slice(id.as_bytes()),
+            data,
+            timeout_ms: messages::timeout_ms(parameters)?,
+            omit_datoms: parameters.take("omit_datoms", Argument::boolean)?.unwrap_or_default(),
+            resent: parameters.take("resent", Argument::boolean)?.unwrap_or_default(),
+            ..v1::TransactRequest::default()
         })
-        .await?;
+    })
+    .await?;
     let committed = async {
         let response = api.transact_whole(exchange.caller()?, request).await?;
-        let mut fields = vec![(TX_ID, Edn::uuid(id.as_u128())), ("replayed", Edn::bool(response.replayed))];
-        let mut report = response.report.unwrap_or_default();
-        // This operation has no strict mode, because the transaction is already committed.
-        filter.check(&mut report.warnings)?;
-        fields.extend(warnings_field(format.syntax, &places, &report.warnings));
-        respond(format, report, fields).await
+        let fields = vec![(TX_ID, Edn::uuid(id.as_u128())), ("replayed", Edn::bool(response.replayed))];
+        respond(format, response.report.unwrap_or_default(), fields).await
     };
     committed.await.map_err(|error| places.locate(error).with(TX_ID, id))
 }
 
 pub(super) async fn speculate(api: &Api, mut exchange: Exchange, target: Target) -> Result<Response> {
     let Target { operation, database, .. } = target;
-    let Translated { request: (request, omit_datoms, filter), format, places } =
+    let Translated { request: (request, omit_datoms), format, places } =
         translated(&mut exchange, operation, move |parameters| {
             let mut database = messages::database(database, parameters)?;
             let earlier =
@@ -70,16 +62,14 @@ pub(super) async fn speculate(api: &Api, mut exchange: Exchange, target: Target)
             let timeout_ms = messages::timeout_ms(parameters)?;
             let request = v1::SpeculateRequest { database: Some(database), timeout_ms, answer_bytes: 0 };
             let omit_datoms = parameters.take("omit_datoms", Argument::boolean)?.unwrap_or_default();
-            Ok((request, omit_datoms, WarningFilter::of(parameters)?))
+            Ok((request, omit_datoms))
         })
         .await?;
     let response = api.speculate_whole(exchange.caller()?, request).await;
     let mut response = response.map_err(|error| places.locate(error))?;
     let mut report = response.reports.pop().unwrap_or_default();
-    filter.check(&mut report.warnings).map_err(|error| places.locate(error))?;
     report.datoms.take_if(|_| omit_datoms);
-    let warnings = warnings_field(format.syntax, &places, &report.warnings);
-    let fields = transaction_field(&response.transaction_token).into_iter().chain(warnings).collect();
+    let fields = transaction_field(&response.transaction_token).into_iter().collect();
     respond(format, report, fields).await
 }
 

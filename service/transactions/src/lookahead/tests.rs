@@ -35,9 +35,7 @@ impl SegmentSink for Sink {
 /// Evaluates `texts`, of which `clients` are queued at a time. Returns the outcomes, and the number of rehearsals.
 fn write(db: &mut Db, texts: &[String], clients: usize) -> (Vec<Outcome>, usize) {
     let (functions, policies) = (Datalog::default(), Policies::default());
-    let warnings = &crate::HeldWarnings::default();
-    let evaluator =
-        Evaluator { limits: Limits::default(), functions: &functions, policies: &policies, warnings };
+    let evaluator = Evaluator { limits: Limits::default(), functions: &functions, policies: &policies };
     let ids = u128::from(db.basis().0 + 1)..;
     let mut arrivals = ids.zip(texts).map(|(id, text)| Request::new(id, text.clone().into()));
     let (mut queue, mut outcomes, rehearsals) = (VecDeque::new(), Vec::new(), Cell::new(0));

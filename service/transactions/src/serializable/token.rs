@@ -11,7 +11,7 @@
 //!   8 bytes    instant of that t
 //!   8 bytes    start of the transaction, in milliseconds since 1970
 //!   …          three read sets
-//!   1 byte     number of attributes that a pull has truncated, each 4 bytes; 0.2.0 omits and ignores them
+//!   1 byte     only from 0.3.0: the number of attributes that a pull has cut off, followed by 4 bytes for each
 //!   the rest   under a policy, zeros
 //! ```
 //!
@@ -21,14 +21,13 @@
 use std::sync::Arc;
 
 use annals_db::reads::{ReadSet, Recorder};
-use annals_db::{AttrId, Db, Incarnation, T};
+use annals_db::{Db, Incarnation, T};
 use annals_edn::{Code, Error};
 use annals_server::Caller;
 use annals_server::auth::TokenKey;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::conflict::Cause;
-use super::truncated::TruncatedAttributes;
 
 const FORMAT: u8 = 16;
 const HEADER_BYTES: usize = 5;
@@ -52,7 +51,6 @@ pub struct Snapshot {
     started_ms: i64,
     /// The reads of unrestricted values, of restricted ones, and of read predicates.
     reads: [Arc<Recorder>; 3],
-    pub(super) truncated: TruncatedAttributes,
 }
 
 /// Issues and accepts the transaction tokens of one caller for one database.
@@ -67,8 +65,8 @@ impl Snapshot {
     #[must_use]
     pub fn new(db: &Db, now_ms: i64) -> Snapshot {
         let (incarnation, t, instant_ms) = (db.incarnation(), db.basis(), db.last_instant());
-        let (reads, truncated) = (Recorder::by_policy(MAX_READS), TruncatedAttributes::default());
-        Snapshot { incarnation, t, instant_ms, started_ms: now_ms, reads, truncated }
+        let reads = Recorder::by_policy(MAX_READS);
+        Snapshot { incarnation, t, instant_ms, started_ms: now_ms, reads }
     }
 
     /// The database and its basis.
@@ -116,11 +114,6 @@ impl Snapshot {
     }
 }
 
-/// Records that the transaction has read only the first values of an attribute, because of the default limit of pull.
-pub fn note_truncated(snapshot: &mut Snapshot, a: AttrId) {
-    snapshot.truncated.add(a);
-}
-
 impl TokenSeal {
     /// The seal of `caller` for `database`. It is the same for reads and writes, and on every server.
     #[must_use]
@@ -145,12 +138,10 @@ impl TokenSeal {
         token.put_i64(snapshot.instant_ms);
         token.put_i64(snapshot.started_ms);
         let room = if self.policy.is_some() { PADDED_BYTES } else { MAX_BYTES } - token.len();
-        let room = room - TruncatedAttributes::MAX_BYTES;
         // The room of one read set must not depend on the size of another, which hidden facts can influence.
         let restricted = if self.policy.is_some() { room / 2 } else { PREDICATE_BYTES };
         let rooms = [room - restricted - PREDICATE_BYTES, restricted, PREDICATE_BYTES];
         snapshot.finish().iter().zip(rooms).for_each(|(reads, room)| token.extend(reads.encode(room)));
-        snapshot.truncated.encode(&mut token);
         if self.policy.is_some() {
             token.resize(PADDED_BYTES, 0);
         }
@@ -161,7 +152,8 @@ impl TokenSeal {
     /// The snapshot of a token; `None` if it is empty.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for a corrupt token; `TX_CONFLICT` if the secret or the caller's policy has changed.
+    /// `INVALID_ARGUMENT` for a corrupt token; `TX_CONFLICT` if the secret or the caller's policy has changed, or if
+    /// a read was incomplete.
     pub fn open(&self, token: &[u8]) -> Result<Option<Snapshot>, Error> {
         let Some(&format) = token.first() else { return Ok(None) };
         let sizes = HEADER_BYTES + TokenKey::MAC_BYTES + SNAPSHOT_BYTES..=MAX_BYTES;
@@ -177,12 +169,14 @@ impl TokenSeal {
             instant_ms: rest.get_i64(),
             started_ms: rest.get_i64(),
             reads: Recorder::by_policy(MAX_READS),
-            truncated: TruncatedAttributes::default(),
         };
         for recorder in &snapshot.reads {
             recorder.decode(&mut rest).map_err(|_| corrupt())?;
         }
-        Ok(Some(Snapshot { truncated: TruncatedAttributes::decode(rest), ..snapshot }))
+        if rest.first().is_some_and(|count| *count > 0) {
+            return Err(incomplete_pull());
+        }
+        Ok(Some(snapshot))
     }
 
     /// The keys that this caller can use, the best first.
@@ -196,9 +190,16 @@ fn corrupt() -> Error {
         .hint("send the token of the previous read unchanged")
 }
 
+/// During an upgrade, the transaction could otherwise patch away the values that it has not seen.
+fn incomplete_pull() -> Error {
+    Error::from(Cause::Interrupted).hint(
+        "a peer server of 0.3.0 has cut off a pull at 1,000 values; upgrade it, or pull the attribute with :limit nil",
+    )
+}
+
 #[cfg(test)]
 mod tests {
-    use annals_db::{EntityId, Options};
+    use annals_db::{AttrId, EntityId, Options};
 
     use super::*;
 
@@ -226,6 +227,23 @@ mod tests {
             changed[at] ^= 1;
             assert!(seal.open(&changed).is_err() && seal.open(&token[..at.max(1)]).is_err(), "byte {at}");
         }
+    }
+
+    #[test]
+    fn a_token_of_0_3_0_is_accepted_unless_a_pull_was_cut_off() {
+        let (seal, key) = (seal(Some(1), None), TokenKey::new([1; 32]));
+        let current = token(&seal, 3);
+        let ending_with = |truncated: &[u8]| {
+            let mut token = current[..HEADER_BYTES].to_vec();
+            token.put_bytes(0, TokenKey::MAC_BYTES);
+            token.put_slice(&key.open(&current, HEADER_BYTES).unwrap());
+            token.put_slice(truncated);
+            key.seal(&mut token, HEADER_BYTES);
+            seal.open(&token)
+        };
+        assert_eq!(ending_with(&[0]).unwrap().unwrap().finish()[0].len(), 3);
+        let error = ending_with(&[1, 0, 0, 0, 64]).err().unwrap();
+        assert_eq!((error.code(), error.detail("cause")), (Code::TransactionConflict, Some("interrupted")));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The first mistakes of someone who knows SQL get a hint, and comparisons of different types get a warning.
+//! The first mistakes of someone who knows SQL get a hint, and comparisons of different types are converted or rejected.
 
 use annals_suite::harness::{Folder, errors};
 
@@ -45,10 +45,10 @@ fn sql_syntax_is_rejected_with_its_equivalent() {
 }
 
 #[test]
-fn only_a_comparison_that_cannot_depend_on_the_data_gets_a_warning() {
+fn only_a_comparison_that_cannot_depend_on_the_data_is_rejected() {
     let folder = shop();
     for (clauses, input, advice) in [
-        ("[?e :item/price 14.50]", "0", Some("never matches; write 14.5M")),
+        ("[?e :item/price 14.50]", "0", None),
         ("[?e :item/stock ?x]", "\"3\"", Some("use a value of the type long")),
         ("[?e :item/name 'Ann']", "0", Some("write \"Ann\"")),
         ("[?e :item/name NULL]", "0", Some("(missing? $ ?e :item/name)")),
@@ -57,8 +57,8 @@ fn only_a_comparison_that_cannot_depend_on_the_data_gets_a_warning() {
         ("[?e :item/stock ?n] [_ :item/price ?n]", "0", Some("with ==")),
         ("[?e :item/added ?d] [(< ?d \"2025-03-01\")]", "0", Some("write #inst \"2025-03-01\"")),
         ("[?e :item/added ?d] (not [(>= ?x ?d)])", "\"2025-03-01\"", Some("of the type instant")),
-        ("[?e :item/price ?p] [(contains? #{4 5} ?p)]", "0", Some("is always the same")),
-        ("[?e :item/kind ?k] [(= ?k :kind/lamp)]", "0", Some("[?e :item/kind :kind/lamp]")),
+        ("[?e :item/price ?p] [(contains? #{4 5} ?p)]", "0", None),
+        ("[?e :item/kind ?k] [(= ?k :kind/lamp)]", "0", None),
         ("[?e :item/price 14.50M] [?e :item/stock 3N] [?e :item/kind :kind/lamp]", "0", None),
         ("[?e :item/price ?p] [(< ?p 14.5)] [(> ?p ?x)] [(== ?p 3)]", "0", None),
         ("[?e :item/price ?p] [(contains? #{4 5M} ?p)]", "0", None),
@@ -72,8 +72,7 @@ fn only_a_comparison_that_cannot_depend_on_the_data_gets_a_warning() {
         let query = format!("[:find ?e :in $ ?x :where {clauses}]");
         let output = folder.output(&["query", "shop", &query, "--arg", input]);
         let message = errors(&output);
-        assert!(output.status.success(), "{clauses}: {message}");
-        assert_eq!(message.contains("warning: "), advice.is_some(), "{clauses}: {message}");
+        assert_eq!(output.status.success(), advice.is_none(), "{clauses}: {message}");
         assert!(message.contains(advice.unwrap_or_default()), "{clauses}: {message}");
     }
 }

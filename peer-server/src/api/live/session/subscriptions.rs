@@ -10,7 +10,7 @@ use annals_wire::{encode_error, v1};
 
 use super::{Session, back_off};
 use crate::Result;
-use crate::api::live::definition::{Definition, SentWarnings};
+use crate::api::live::definition::Definition;
 use crate::api::live::evaluator::is_cancellation;
 use crate::api::live::requests::{Command, invalid};
 use crate::api::live::token::Receipt;
@@ -29,7 +29,6 @@ struct Subscription {
     view: ViewId,
     definition: Arc<Definition>,
     seen: Seen,
-    warned: SentWarnings,
 }
 
 /// What the client has.
@@ -81,9 +80,7 @@ impl Session<'_> {
             false => Seen::Resumed(Receipt::open(&resume_token, seal, &definition.request, clock())),
         };
         self.subscriptions.by_view.entry(view).or_default().push(id);
-        self.subscriptions
-            .by_id
-            .insert(id, Subscription { view, definition, seen, warned: SentWarnings::default() });
+        self.subscriptions.by_id.insert(id, Subscription { view, definition, seen });
         Ok(())
     }
 
@@ -146,9 +143,7 @@ impl Session<'_> {
         };
         let difference = answer.difference(old.as_deref().unwrap_or(&Answer::default()));
         let reset = old.is_none();
-        let subscription = self.subscriptions.by_id.get_mut(&id);
-        let warnings = subscription.map_or_else(Vec::new, |it| definition.unsent_warnings(&mut it.warned));
-        if difference.is_empty() && !reset && !is_first && warnings.is_empty() {
+        if difference.is_empty() && !reset && !is_first {
             return Ok(());
         }
         let header = reset.then(|| definition.statement.header()).flatten();
@@ -156,7 +151,7 @@ impl Session<'_> {
         let token = receipt.seal(seal, &definition.request, clock());
         // The digest of a list also covers entities that are not in its rows.
         let digest = if answer.is_scope() { answer.digest().to_be_bytes().to_vec() } else { Vec::new() };
-        let first = v1::LiveChange { id, reset, header, warnings, ..Default::default() };
+        let first = v1::LiveChange { id, reset, header, ..Default::default() };
         self.outbox.change(first, &difference, (token, digest.into())).await
     }
 

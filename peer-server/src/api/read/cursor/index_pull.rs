@@ -2,15 +2,12 @@
 
 use annals_edn::{Code, Error, read_one};
 use annals_peer::db::{Db, Index};
-use annals_peer::query::{IndexPull, Pattern, Pull};
-use annals_peer::query::{PullBatches, pattern_warnings};
-use annals_results::reported;
+use annals_peer::query::{IndexPull, Pattern, Pull, PullBatches};
 use annals_wire::v1;
 
 use super::chunks::{Batch, Cells, Chunks};
 use super::datoms::header;
 use super::places::Texts;
-use super::warnings::{observed, with_warnings};
 use super::{Producer, Sink, components};
 use crate::Result;
 use crate::api::read::request::one_of;
@@ -21,7 +18,6 @@ pub struct Walked {
     db: Db,
     asked: IndexPull,
     selector: Texts,
-    warnings: Vec<v1::WarningDetail>,
     job: Job,
 }
 
@@ -51,19 +47,17 @@ impl Walked {
             given => components::values_of(&db, "start_values", given, 0, &values)?,
         };
         let asked = IndexPull::new(&db, index, &selector, &start).map_err(|error| texts.told(error))?;
-        Pull::new(&db, &asked.selector)?;
+        Pull::new(&db, &asked.selector).map_err(|error| main.told(error))?;
         let count = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let asked =
             IndexPull { reverse: request.reverse, offset: count(skip), limit: limit.map(count), ..asked };
-        let warnings = reported(&main, pattern_warnings(&db, &asked.selector));
-        Ok(Walked { db, asked, selector: main, warnings, job })
+        Ok(Walked { db, asked, selector: main, job })
     }
 }
 
 impl Producer for Walked {
     fn header(&self) -> v1::ResultHeader {
-        let header = header(&self.db, v1::ResultShape::Collection, &[("entity", "")]);
-        with_warnings(header, &self.warnings)
+        header(&self.db, v1::ResultShape::Collection, &[("entity", "")])
     }
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {
@@ -72,13 +66,11 @@ impl Producer for Walked {
         let mut walk = self.asked.walk(&self.db)?;
         let mut chunks = Chunks::new(u64::MAX, self.db.is_restricted());
         loop {
-            let entities =
-                walk.next(out.page_rows(chunks.waiting()).min(pull.batch_rows() as u64) as usize)?;
+            let entities = walk.next(pull.batch_rows())?;
             if entities.is_empty() {
                 break;
             }
-            let columns = vec![Cells::Forms(pull.run(&entities)?)];
-            out.warn(chunks.waiting(), observed(&self.job, &self.selector, &[]));
+            let columns = vec![Cells::Forms(pull.run(&entities).map_err(|error| self.selector.told(error))?)];
             if !chunks.take(Batch { rows: entities.len(), columns }, out)? || self.job.is_set() {
                 return Ok(String::new());
             }

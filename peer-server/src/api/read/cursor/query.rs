@@ -13,12 +13,10 @@ use annals_peer::query::{
     Argument, Datum, Explanation, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits, Resources,
     RowBatch, Rows, Shaper, Timer,
 };
-use annals_peer::query::{
-    PullBatches, bound_page, next_rows, pattern_warnings, query_warnings, with_all_rows, with_limit,
-};
+use annals_peer::query::{PullBatches, bound_page, next_rows, with_all_rows, with_limit};
+use annals_results::prepared_header;
 pub use annals_results::queries::entities;
 use annals_results::queries::{self, is_main, prepare, text_of, too_few};
-use annals_results::{prepared_header, reported};
 use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1::query_input::Input as Given;
@@ -29,7 +27,6 @@ use bytes::Bytes;
 use super::chunks::{Batch, Cells, Chunks};
 use super::places::Texts;
 use super::token::{self, Lead};
-use super::warnings::{observed, with_warnings};
 use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::QUERY_BYTES;
@@ -166,7 +163,6 @@ impl Ask {
         if !prepared.is_simple() && job.abandon_inline() {
             return Err(Error::new(Code::Cancelled, "the query needs a worker"));
         }
-        let warnings = reported(&self.texts, query_warnings(&prepared, &self.arguments));
         let position = position(&self.window)?;
         let needed = self.window.limit.map(|limit| limit.saturating_add(self.window.skip));
         let page =
@@ -180,7 +176,7 @@ impl Ask {
         job.set_planner(move || planned.0.explain(&planned.1, None).ok());
         let (limit, want_stats) = (self.window.limit, self.want_stats);
         let _plans = self.plans;
-        Ok(Run { texts, prepared, arguments, warnings, job, position, limit, want_stats, budget, _plans })
+        Ok(Run { texts, prepared, arguments, job, position, limit, want_stats, budget, _plans })
     }
 
     /// Explains the query; with `analyze` runs it to the end and measures that.
@@ -256,7 +252,6 @@ pub(crate) struct Run {
     texts: Texts,
     prepared: Arc<Prepared>,
     arguments: Arc<[Argument]>,
-    warnings: Vec<v1::WarningDetail>,
     job: Job,
     position: Position,
     limit: Option<u64>,
@@ -286,7 +281,7 @@ impl Producer for Run {
         v1::ResultHeader {
             incarnation: db.map_or_else(Bytes::new, |db| incarnation_to_wire(db.incarnation())),
             basis_t: db.map_or(0, |db| db.basis().0),
-            ..with_warnings(header, &self.warnings)
+            ..header
         }
     }
 
@@ -348,7 +343,6 @@ impl Run {
                 lead(position).into_iter().for_each(|lead| out.mark(chunks.waiting() + count as u64, lead));
             };
             let batch = next_rows(rows, least as usize, mark)?;
-            out.warn(chunks.waiting(), observed(&self.job, &self.texts, &self.arguments));
             let Some(batch) = batch else { break };
             let wanted = match shaper.pulls() {
                 true => self.pull_and_take(&batch, shaper, &mut chunks, out)?,
@@ -372,10 +366,8 @@ impl Run {
         let rows: Vec<u32> = (0..chunks.left().min(batch.rows as u64) as u32).collect();
         let mut rest = &rows[..];
         while !rest.is_empty() {
-            // A part ends with its page, so that its warnings are about that page.
-            let count = out.page_rows(chunks.waiting()).min(rest.len().min(shaper.batch_rows()) as u64);
             let part;
-            (part, rest) = rest.split_at(count as usize);
+            (part, rest) = rest.split_at(rest.len().min(shaper.batch_rows()));
             let columns = batch.columns.iter().map(|column| column.gather(part)).collect();
             let part = RowBatch { rows: part.len(), columns };
             let mut columns = Vec::with_capacity(part.columns.len());
@@ -385,7 +377,6 @@ impl Run {
                     false => Cells::Data(column.clone()),
                 });
             }
-            out.warn(chunks.waiting(), observed(&self.job, &self.texts, &self.arguments));
             if !chunks.take(Batch { rows: part.rows, columns }, out)? {
                 return Ok(chunks.is_full());
             }
@@ -401,20 +392,18 @@ fn mentions(form: &Edn, names: &[&str]) -> bool {
         || form.as_map().unwrap_or_default().iter().any(|(_, value)| mentions(value, names))
 }
 
-/// Pulls each entity of a request, given the outcome of parsing its pattern. Also returns the likely mistakes.
+/// Pulls each entity of a request, given the outcome of parsing its pattern.
 pub(crate) fn pull(
     db: &Db,
     request: &v1::PullRequest,
     parsed: Result<Arc<annals_peer::query::Pattern>>,
     job: &Job,
-) -> Result<(Vec<v1::Value>, Vec<v1::WarningDetail>)> {
+) -> Result<Vec<v1::Value>> {
     let main = Texts::new("pattern", &request.pattern);
     let pattern = &*parsed.map_err(|error| main.told(error))?;
     let (entities, texts) = entities(db, main, &request.entities, &request.entity_refs)?;
     let pull = Pull::new(db, pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
     let pulled =
         pull.and_then(|mut pull| pull.run_identified(&entities)).map_err(|error| texts.told(error))?;
-    let mut warnings = reported(&texts, pattern_warnings(db, pattern));
-    warnings.extend(observed(job, &texts, &[]));
-    Ok((pulled.iter().map(from_edn).collect(), warnings))
+    Ok(pulled.iter().map(from_edn).collect())
 }

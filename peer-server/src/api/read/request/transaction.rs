@@ -5,7 +5,6 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use annals_peer::Database;
 use annals_peer::db::{Db, TxBody};
-use annals_transactions::note_truncated;
 use annals_transactions::serializable::{Cause, Snapshot, TokenSeal};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error_location::in_field;
@@ -18,7 +17,6 @@ use crate::Result;
 use crate::api::at_level;
 use crate::api::read::policy::{Restriction, actor_of};
 use crate::api::read::speculate::{Speculation, Speculator, clock};
-use crate::scheduler::Job;
 
 /// How long a transaction can read. This bounds how far in the past a policy is evaluated.
 const LIFETIME_MS: i64 = 5 * 60 * 1000;
@@ -42,14 +40,6 @@ pub(in crate::api::read) struct NextToken(Option<Box<(TokenSeal, Snapshot)>>);
 impl NextToken {
     pub(in crate::api::read) fn is_needed(&self) -> bool {
         self.0.is_some()
-    }
-
-    /// Adds the attributes that the pulls of `job` have truncated.
-    pub(in crate::api::read) fn after(mut self, job: &Job) -> NextToken {
-        if let Some((_, snapshot)) = self.0.as_deref_mut() {
-            job.observations.truncated().into_iter().for_each(|a| note_truncated(snapshot, a));
-        }
-        self
     }
 
     /// Empty outside a transaction.
@@ -121,9 +111,7 @@ impl Resolver<'_> {
         } else {
             let (writes, snapshot) = (state.writes.clone(), snapshot.clone());
             let run = move |supervisor: &_| speculator.preview(&db, &writes, &snapshot, supervisor);
-            let (speculation, warnings) = self.speculate(run).await?;
-            self.warnings = vec![warnings];
-            speculation
+            self.speculate(run).await?
         };
         self.speculates = !Arc::ptr_eq(&schema, db.schema());
         Ok(Transaction { database, state: state.clone(), db, bodies, snapshot, seal })

@@ -126,12 +126,6 @@ pub(super) const QUERY: &[Parameter] = &[
     ),
 ];
 
-pub(super) const STRICT_WARNINGS: &[Parameter] =
-    &[optional("strict_warnings", Kind::Boolean, "Fail with STRICT_WARNING instead of returning a warning.")];
-
-pub(super) const IGNORE_WARNINGS: &[Parameter] =
-    &[optional("ignore_warnings", Kind::List(&Kind::Text), "The codes of the warnings to omit.")];
-
 pub(super) const PATTERN: &[Parameter] = &[required("pattern", Kind::Edn, "The pull pattern.")];
 
 pub(super) const ENTITIES: &[Parameter] = &[

@@ -7,7 +7,6 @@ use annals_transport::RequestId;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::error_location::FIELD;
 
-use super::format::Syntax;
 use crate::http::native::request::places::{POSITION, detail, position};
 
 /// The media type of an error.
@@ -30,7 +29,7 @@ pub fn write(out: &mut Vec<u8>, error: &Error, request_id: Option<RequestId>) {
         ("kind", Some(text(error.kind().name()))),
         ("detail", Some(text(error.message()))),
         ("hint", Some(text(error.hint_text().unwrap_or(code.remedy())))),
-        ("place", place(Syntax::Json(Style::Plain), error)),
+        ("place", place(error)),
         ("details", Some(details(error))),
         (TX_ID, detail(error, TX_ID).map(text)),
         (REQUEST_ID, request_id.as_deref().or(detail(error, REQUEST_ID)).map(text)),
@@ -38,7 +37,7 @@ pub fn write(out: &mut Vec<u8>, error: &Error, request_id: Option<RequestId>) {
     json::write(out, &object(members), Style::Plain);
 }
 
-pub(super) fn place(syntax: Syntax, error: &Error) -> Option<Edn> {
+fn place(error: &Error) -> Option<Edn> {
     let number = |name| detail(error, name)?.parse().ok().map(Edn::long);
     let span = position(error);
     let members = [
@@ -48,7 +47,7 @@ pub(super) fn place(syntax: Syntax, error: &Error) -> Option<Edn> {
         ("start_byte", span.map(|span| Edn::long(span.start.into()))),
         ("end_byte", span.map(|span| Edn::long(span.end.into()))),
     ];
-    Some(syntax.object(members.into_iter().filter_map(|(name, value)| Some((name, value?)))))
+    Some(object(members))
 }
 
 /// The details that are not members of the problem.

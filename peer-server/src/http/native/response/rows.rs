@@ -10,7 +10,6 @@ use annals_wire::v1::{ResultShape, ReturnKeyKind};
 use annals_wire::{Cell, Rows, v1};
 
 use super::format::{Format, Syntax};
-use super::warnings::warnings_field;
 use super::{Basis, or_nil, problem, text_or_nil, transaction_field};
 use crate::Result;
 use crate::api::read::cursor::log::RESYNC;
@@ -36,7 +35,6 @@ pub struct ResultEncoder {
     close: Option<u8>,
     /// The fields after the result, which have tokens.
     last_fields: Vec<(&'static str, Edn)>,
-    warnings: Vec<v1::WarningDetail>,
     places: Arc<Places>,
     request_id: RequestId,
 }
@@ -95,13 +93,6 @@ impl ResultEncoder {
             _ => {
                 let mut fields = Basis::new(header.basis_t, &header.incarnation).fields();
                 fields.extend(has_columns.then(|| ("columns", columns(syntax, header))));
-                if !header.warning_details.is_empty() {
-                    let warnings = header
-                        .warning_details
-                        .iter()
-                        .map(|it| Edn::string(format!("{}; {}", it.message, it.hint)));
-                    fields.push(("warnings", Edn::vector(warnings.collect())));
-                }
                 syntax.open(&mut start, &fields);
                 syntax.field(&mut start, "result");
                 start.extend_from_slice(open);
@@ -109,8 +100,7 @@ impl ResultEncoder {
         }
         let framing = if format.media_type == NDJSON { Framing::Lines } else { Framing::Separated };
         let items = Items::of(syntax, framing, header);
-        let warnings = header.warning_details.clone();
-        ResultEncoder { format, start, items, close, last_fields: Vec::new(), warnings, places, request_id }
+        ResultEncoder { format, start, items, close, last_fields: Vec::new(), places, request_id }
     }
 
     /// Marks the result as a page, and sets the token of the next one.
@@ -125,8 +115,7 @@ impl ResultEncoder {
             None if self.items.is_empty => syntax.plain(out, &Edn::nil()),
             None => {}
         }
-        let warnings = warnings_field(syntax, &self.places, &self.warnings);
-        for (name, value) in warnings.into_iter().chain(self.last_fields.drain(..)) {
+        for (name, value) in self.last_fields.drain(..) {
             syntax.field(out, name);
             syntax.plain(out, &value);
         }
@@ -140,8 +129,7 @@ impl Encoder for ResultEncoder {
         if let Event::Trailer(trailer) = &event {
             self.last_fields.extend(transaction_field(&trailer.transaction_token));
         }
-        let Event::Chunk(mut chunk) = event else { return Ok(()) };
-        self.warnings.append(&mut chunk.warnings);
+        let Event::Chunk(chunk) = event else { return Ok(()) };
         let rows = Rows::new(&chunk)?;
         match self.format.media_type {
             CSV => (0..rows.len()).try_for_each(|row| csv::write_row(out, &rows, row)),
