@@ -24,7 +24,6 @@ type Client struct {
 
 	changed    atomic.Pointer[string] // the database that was last created or deleted
 	unknownIDs unknownIDs
-	warnings   warningPolicy
 }
 
 // A basis is a t of one incarnation of a database.
@@ -42,7 +41,6 @@ type settings struct {
 	timeout   time.Duration
 	level     ReadLevel
 	separate  bool
-	warnings  warningOptions
 
 	routesByDatabase bool
 }
@@ -92,9 +90,7 @@ func Connect(ctx context.Context, options ...Option) (*Client, error) {
 		return nil, newError(KindIncorrect, Config, "invalid profile: %w", err)
 	}
 	pool.multiplexes, pool.router.byDatabase = !s.separate, s.routesByDatabase
-	client := &Client{pool: pool, timeout: s.timeout, level: s.level, seen: map[string]basis{}}
-	client.warnings.warningOptions = s.warnings
-	return client, nil
+	return &Client{pool: pool, timeout: s.timeout, level: s.level, seen: map[string]basis{}}, nil
 }
 
 // Close closes the connections and cancels the calls in flight.

@@ -144,12 +144,9 @@ func (db *Database) explain(ctx context.Context, query string, args []any, analy
 func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) error {
 	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.PullRequest{Database: value, Pattern: pattern, EntityRefs: refs, AnswerBytes: maxMessageBytes}
-		response, warnings := &pb.PullResponse{}, db.collectWarnings(ctx, texts{{"pattern", pattern}})
-		if err := db.call(ctx, "/annals.v1.QueryService/Pull", warnings.sources).pull(pattern, request, response); err != nil {
-			return response, err
-		}
-		warnings.add(response.Warnings...)
-		return response, warnings.err
+		response := &pb.PullResponse{}
+		call := db.call(ctx, "/annals.v1.QueryService/Pull", texts{{"pattern", pattern}})
+		return response, call.pull(pattern, request, response)
 	})
 }
 

@@ -63,7 +63,7 @@ type Error struct {
 	cause        error
 }
 
-// A Position locates an error or a warning in a request.
+// A Position locates an error in a request.
 type Position struct {
 	Field        string // such as "query" or "inputs[1]"; empty if no field is at fault
 	Start, End   int    // byte offsets in the text of the field

@@ -36,8 +36,6 @@ type Rows struct {
 	large        queryRecord
 	bytes        int // received on a separate stream, until they are too many for a short query
 
-	warnings warningCollector
-
 	columns    []column
 	next, size int // the current row of columns is next-1
 }
@@ -62,8 +60,8 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 		if err != nil {
 			return receipt{}, err
 		}
-		call, warnings := db.call(ctx, "/annals.v1.QueryService/Read", request.sources), db.collectWarnings(ctx, request.sources)
-		*r = Rows{call: call, request: request.message, options: request.options, warnings: warnings}
+		call := db.call(ctx, "/annals.v1.QueryService/Read", request.sources)
+		*r = Rows{call: call, request: request.message, options: request.options}
 		r.recall(db.client.pool)
 		if db.tx != nil {
 			return r.fetchAll()
@@ -112,9 +110,6 @@ func (r *Rows) fetchAll() (receipt, error) {
 		}
 		return r.accept(&response)
 	})
-	if err == nil {
-		err = r.warnings.err
-	}
 	r.call.close()
 	r.call = nil
 	return receipt{basis{r.header.GetIncarnation(), r.header.GetBasisT()}, response.GetTrailer().GetTransactionToken()}, err
@@ -125,9 +120,6 @@ func (r *Rows) fetch() {
 	var response pb.ReadResponse
 	start := func(stream grpc.ClientStream) error { return stream.SendMsg(r.request) }
 	r.err = r.call.receive(start, &response, func() bool { return r.accept(&response) || response.GetChunk().GetRowCount() > 0 })
-	if r.err == nil {
-		r.err = r.warnings.err
-	}
 	if chunk := response.GetChunk(); r.err == nil && chunk != nil {
 		r.options.ResumeToken = chunk.ResumeToken
 		r.call.markIdle()
@@ -137,14 +129,10 @@ func (r *Rows) fetch() {
 	}
 }
 
-// accept handles a header, warnings or a trailer, and reports whether the result is complete or strict mode has ended it.
+// accept handles a header or a trailer, and reports whether the result is complete.
 func (r *Rows) accept(response *pb.ReadResponse) bool {
 	if header := response.GetHeader(); header != nil {
 		r.header = header
-		r.warnings.add(header.WarningDetails...)
-	}
-	if r.warnings.add(response.GetChunk().GetWarnings()...); r.warnings.err != nil {
-		return true
 	}
 	if r.call.lease.isHeld && r.bytes <= maxShortQueryBytes {
 		if r.bytes += proto.Size(response); r.bytes > maxShortQueryBytes {
@@ -209,9 +197,6 @@ func (r *Rows) Scan(dest ...any) error {
 
 // Err returns the error that ended the result, if any.
 func (r *Rows) Err() error { return r.err }
-
-// Warnings returns the likely mistakes that the server has reported. Those that depend on the data arrive with the rows.
-func (r *Rows) Warnings() []Warning { return slices.Clone(r.warnings.found) }
 
 // Close cancels the query on the server if it is still running. It may be called more than once.
 func (r *Rows) Close() {

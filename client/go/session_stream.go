@@ -169,9 +169,6 @@ func (s *Session) stage(stream *liveStream, change *pb.LiveChange, d *decoder) {
 	}
 	base := cmp.Or(stream.staged[sub].result, sub.result, &result{})
 	s.mutex.Unlock()
-	if !sub.acceptWarnings(change) {
-		return
-	}
 	if sub.message.GetPull() != nil {
 		change.Header = pullHeader
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,13 +19,11 @@ type Subscription struct {
 	sources     texts
 	loaded      chan struct{} // closed once there is a result or an error
 	changed     signal
-	collector   warningCollector // only the goroutine of the session uses it
 
 	// Guarded by the mutex of the session.
 	result      *result
 	received    *result // in the consumer's latest snapshot
 	resumeToken []byte
-	warnings    []Warning
 	err         error // why it has ended
 }
 
@@ -75,7 +72,6 @@ func (s *Session) SubscribeScope(query, pattern string, args ...any) *Subscripti
 
 func (s *Session) add(message *pb.Subscription, sources texts, err error) *Subscription {
 	sub := &Subscription{session: s, message: message, sources: sources, loaded: make(chan struct{}), changed: newSignal()}
-	sub.collector = s.db.collectWarnings(s.ctx, sources)
 	if err == nil {
 		_, err = encodedSize(message)
 	}
@@ -133,29 +129,6 @@ func (sub *Subscription) All(ctx context.Context) iter.Seq2[*Snapshot, error] {
 			}
 		}
 	}
-}
-
-// Warnings returns the likely mistakes that the server has reported so far.
-func (sub *Subscription) Warnings() []Warning {
-	sub.session.mutex.Lock()
-	defer sub.session.mutex.Unlock()
-	return slices.Clone(sub.warnings)
-}
-
-// acceptWarnings reports the warnings of a change, and returns false if strict mode has ended the subscription.
-func (sub *Subscription) acceptWarnings(change *pb.LiveChange) bool {
-	known := len(sub.collector.found)
-	sub.collector.add(change.Header.GetWarningDetails()...)
-	if sub.collector.add(change.Warnings...); len(sub.collector.found) == known {
-		return true
-	}
-	sub.session.mutex.Lock()
-	sub.warnings = sub.collector.found
-	sub.session.mutex.Unlock()
-	if sub.collector.err != nil {
-		sub.unsubscribe(sub.collector.err)
-	}
-	return sub.collector.err == nil
 }
 
 // Close unsubscribes. It may be called more than once, and from any goroutine.

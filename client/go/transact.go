@@ -21,8 +21,6 @@ type Report struct {
 	TempIDs map[string]int64 // the entity id of each tempid
 	Datoms  []Datom          // empty if the response would exceed 64 MiB; see [Database.Log]
 
-	Warnings []Warning // likely mistakes in it
-
 	committed basis // empty for a speculation or a preview
 }
 
@@ -102,7 +100,7 @@ func (db *Database) commit(ctx context.Context, id uuid.UUID, data *pb.Transacti
 	if err := call.unary(request, &response); err != nil {
 		return nil, db.client.unknownIDs.outcome(err, id, call.inDoubt)
 	}
-	return db.committed(ctx, response.Report, call.sources)
+	return db.committed(response.Report)
 }
 
 // Speculate returns the database as it would be after a transaction, and the report. Nothing is written. The
@@ -131,7 +129,7 @@ func (db *Database) Speculate(ctx context.Context, forms ...any) (*Database, *Re
 	db.observe(response.Incarnation, response.BasisT)
 	after := *db
 	after.speculation = &speculation{basis{response.Incarnation, response.BasisT}, value.Speculated, *value.WithInstantMs}
-	report, err := decodeReport(response.Reports[len(response.Reports)-1], db.collectWarnings(ctx, call.sources))
+	report, err := decodeReport(response.Reports[len(response.Reports)-1])
 	if err != nil {
 		return nil, nil, err
 	}
@@ -157,27 +155,21 @@ func (db *Database) checkWritable() error {
 	return nil
 }
 
-func (db *Database) committed(ctx context.Context, wire *pb.TransactionReport, sources texts) (*Report, error) {
+func (db *Database) committed(wire *pb.TransactionReport) (*Report, error) {
 	db.observe(wire.GetIncarnation(), wire.GetT())
-	warnings := db.collectWarnings(ctx, sources)
-	warnings.isCommitted = true
-	report, err := decodeReport(wire, warnings)
+	report, err := decodeReport(wire)
 	if err == nil {
 		report.committed = basis{wire.Incarnation, wire.T}
 	}
 	return report, err
 }
 
-func decodeReport(wire *pb.TransactionReport, warnings warningCollector) (*Report, error) {
+func decodeReport(wire *pb.TransactionReport) (*Report, error) {
 	var d decoder
 	if !d.require(wire != nil) {
 		return nil, d.err
 	}
-	if warnings.add(wire.Warnings...); warnings.err != nil {
-		return nil, warnings.err
-	}
 	report := &Report{T: int64(wire.T), Tx: int64(wire.Tx), Instant: instant(wire.InstantMs), TempIDs: map[string]int64{}}
-	report.Warnings = warnings.found
 	for _, tempid := range wire.Tempids {
 		report.TempIDs[tempid.Name] = int64(tempid.Entity)
 	}

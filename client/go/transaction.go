@@ -193,7 +193,7 @@ func (tx *Tx) Preview(ctx context.Context) (report *Report, err error) {
 		err := tx.db.call(ctx, "/annals.v1.QueryService/Speculate", nil).unary(request, &response)
 		tx.db.observe(response.Incarnation, response.BasisT)
 		if err == nil && len(tx.state.Writes) > 0 && len(response.Reports) > 0 {
-			report, err = decodeReport(response.Reports[0], tx.db.collectWarnings(ctx, nil))
+			report, err = decodeReport(response.Reports[0])
 		}
 		return receipt{token: response.TransactionToken}, err
 	})

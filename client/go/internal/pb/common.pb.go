@@ -966,17 +966,16 @@ func (x *ColumnInfo) GetType() string {
 }
 
 type ResultHeader struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Shape          ResultShape            `protobuf:"varint,1,opt,name=shape,proto3,enum=annals.goclient.ResultShape" json:"shape,omitempty"`
-	Columns        []*ColumnInfo          `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
-	ReturnKeys     *ReturnKeys            `protobuf:"bytes,3,opt,name=return_keys,json=returnKeys,proto3" json:"return_keys,omitempty"`
-	Incarnation    []byte                 `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	BasisT         uint64                 `protobuf:"varint,5,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
-	ServedBy       string                 `protobuf:"bytes,6,opt,name=served_by,json=servedBy,proto3" json:"served_by,omitempty"`
-	CursorId       []byte                 `protobuf:"bytes,7,opt,name=cursor_id,json=cursorId,proto3" json:"cursor_id,omitempty"`
-	WarningDetails []*WarningDetail       `protobuf:"bytes,9,rep,name=warning_details,json=warningDetails,proto3" json:"warning_details,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shape         ResultShape            `protobuf:"varint,1,opt,name=shape,proto3,enum=annals.goclient.ResultShape" json:"shape,omitempty"`
+	Columns       []*ColumnInfo          `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
+	ReturnKeys    *ReturnKeys            `protobuf:"bytes,3,opt,name=return_keys,json=returnKeys,proto3" json:"return_keys,omitempty"`
+	Incarnation   []byte                 `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	BasisT        uint64                 `protobuf:"varint,5,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
+	ServedBy      string                 `protobuf:"bytes,6,opt,name=served_by,json=servedBy,proto3" json:"served_by,omitempty"`
+	CursorId      []byte                 `protobuf:"bytes,7,opt,name=cursor_id,json=cursorId,proto3" json:"cursor_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResultHeader) Reset() {
@@ -1054,13 +1053,6 @@ func (x *ResultHeader) GetServedBy() string {
 func (x *ResultHeader) GetCursorId() []byte {
 	if x != nil {
 		return x.CursorId
-	}
-	return nil
-}
-
-func (x *ResultHeader) GetWarningDetails() []*WarningDetail {
-	if x != nil {
-		return x.WarningDetails
 	}
 	return nil
 }
@@ -1312,7 +1304,6 @@ type TransactionReport struct {
 	Lineage       []byte                 `protobuf:"bytes,7,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	DatomCount    uint64                 `protobuf:"varint,8,opt,name=datom_count,json=datomCount,proto3" json:"datom_count,omitempty"`
 	TempidCount   uint64                 `protobuf:"varint,9,opt,name=tempid_count,json=tempidCount,proto3" json:"tempid_count,omitempty"`
-	Warnings      []*WarningDetail       `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1410,18 +1401,11 @@ func (x *TransactionReport) GetTempidCount() uint64 {
 	return 0
 }
 
-func (x *TransactionReport) GetWarnings() []*WarningDetail {
-	if x != nil {
-		return x.Warnings
-	}
-	return nil
-}
-
 var File_annals_goclient_common_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_common_proto_rawDesc = "" +
 	"\n" +
-	"\x1cannals/goclient/common.proto\x12\x0fannals.goclient\x1a\x1bannals/goclient/error.proto\x1a\x1bannals/goclient/value.proto\"\xcc\x03\n" +
+	"\x1cannals/goclient/common.proto\x12\x0fannals.goclient\x1a\x1bannals/goclient/value.proto\"\xcc\x03\n" +
 	"\rDatabaseValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12)\n" +
@@ -1479,7 +1463,7 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\n" +
 	"ColumnInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\"\x85\x03\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\"\xd3\x02\n" +
 	"\fResultHeader\x122\n" +
 	"\x05shape\x18\x01 \x01(\x0e2\x1c.annals.goclient.ResultShapeR\x05shape\x125\n" +
 	"\acolumns\x18\x02 \x03(\v2\x1b.annals.goclient.ColumnInfoR\acolumns\x12<\n" +
@@ -1488,8 +1472,8 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x05 \x01(\x04R\x06basisT\x12\x1b\n" +
 	"\tserved_by\x18\x06 \x01(\tR\bservedBy\x12\x1b\n" +
-	"\tcursor_id\x18\a \x01(\fR\bcursorId\x12G\n" +
-	"\x0fwarning_details\x18\t \x03(\v2\x1e.annals.goclient.WarningDetailR\x0ewarningDetailsJ\x04\b\b\x10\tR\bwarnings\"\xa7\x01\n" +
+	"\tcursor_id\x18\a \x01(\fR\bcursorIdJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
+	"R\bwarningsR\x0fwarning_details\"\xa7\x01\n" +
 	"\rResultTrailer\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\x04R\browCount\x12\x1d\n" +
 	"\n" +
@@ -1515,7 +1499,7 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\x06_limit\"4\n" +
 	"\x06Tempid\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06entity\x18\x02 \x01(\x06R\x06entity\"\xef\x02\n" +
+	"\x06entity\x18\x02 \x01(\x06R\x06entity\"\xc3\x02\n" +
 	"\x11TransactionReport\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\f\n" +
 	"\x01t\x18\x02 \x01(\x04R\x01t\x12\x0e\n" +
@@ -1527,9 +1511,8 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\alineage\x18\a \x01(\fR\alineage\x12\x1f\n" +
 	"\vdatom_count\x18\b \x01(\x04R\n" +
 	"datomCount\x12!\n" +
-	"\ftempid_count\x18\t \x01(\x04R\vtempidCount\x12:\n" +
-	"\bwarnings\x18\n" +
-	" \x03(\v2\x1e.annals.goclient.WarningDetailR\bwarnings*\xd4\x01\n" +
+	"\ftempid_count\x18\t \x01(\x04R\vtempidCountJ\x04\b\n" +
+	"\x10\vR\bwarnings*\xd4\x01\n" +
 	"\vResultShape\x12\x1c\n" +
 	"\x18RESULT_SHAPE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10RESULT_SHAPE_SET\x10\x01\x12\x14\n" +
@@ -1581,8 +1564,7 @@ var file_annals_goclient_common_proto_goTypes = []any{
 	(*TransactionReport)(nil), // 17: annals.goclient.TransactionReport
 	(*ValueList)(nil),         // 18: annals.goclient.ValueList
 	(*Value)(nil),             // 19: annals.goclient.Value
-	(*WarningDetail)(nil),     // 20: annals.goclient.WarningDetail
-	(*Chunk)(nil),             // 21: annals.goclient.Chunk
+	(*Chunk)(nil),             // 20: annals.goclient.Chunk
 }
 var file_annals_goclient_common_proto_depIdxs = []int32{
 	7,  // 0: annals.goclient.DatabaseValue.view:type_name -> annals.goclient.View
@@ -1601,15 +1583,13 @@ var file_annals_goclient_common_proto_depIdxs = []int32{
 	0,  // 13: annals.goclient.ResultHeader.shape:type_name -> annals.goclient.ResultShape
 	12, // 14: annals.goclient.ResultHeader.columns:type_name -> annals.goclient.ColumnInfo
 	11, // 15: annals.goclient.ResultHeader.return_keys:type_name -> annals.goclient.ReturnKeys
-	20, // 16: annals.goclient.ResultHeader.warning_details:type_name -> annals.goclient.WarningDetail
-	16, // 17: annals.goclient.TransactionReport.tempids:type_name -> annals.goclient.Tempid
-	21, // 18: annals.goclient.TransactionReport.datoms:type_name -> annals.goclient.Chunk
-	20, // 19: annals.goclient.TransactionReport.warnings:type_name -> annals.goclient.WarningDetail
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	16, // 16: annals.goclient.TransactionReport.tempids:type_name -> annals.goclient.Tempid
+	20, // 17: annals.goclient.TransactionReport.datoms:type_name -> annals.goclient.Chunk
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_common_proto_init() }
@@ -1617,7 +1597,6 @@ func file_annals_goclient_common_proto_init() {
 	if File_annals_goclient_common_proto != nil {
 		return
 	}
-	file_annals_goclient_error_proto_init()
 	file_annals_goclient_value_proto_init()
 	file_annals_goclient_common_proto_msgTypes[0].OneofWrappers = []any{}
 	file_annals_goclient_common_proto_msgTypes[2].OneofWrappers = []any{

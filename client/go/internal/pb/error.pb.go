@@ -73,82 +73,6 @@ func (x *ErrorDetail) GetPlace() *SourcePlace {
 	return nil
 }
 
-type WarningDetail struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Hint          string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	Place         *SourcePlace           `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
-	Documentation string                 `protobuf:"bytes,5,opt,name=documentation,proto3" json:"documentation,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *WarningDetail) Reset() {
-	*x = WarningDetail{}
-	mi := &file_annals_goclient_error_proto_msgTypes[1]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *WarningDetail) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*WarningDetail) ProtoMessage() {}
-
-func (x *WarningDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_error_proto_msgTypes[1]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use WarningDetail.ProtoReflect.Descriptor instead.
-func (*WarningDetail) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_error_proto_rawDescGZIP(), []int{1}
-}
-
-func (x *WarningDetail) GetCode() string {
-	if x != nil {
-		return x.Code
-	}
-	return ""
-}
-
-func (x *WarningDetail) GetMessage() string {
-	if x != nil {
-		return x.Message
-	}
-	return ""
-}
-
-func (x *WarningDetail) GetHint() string {
-	if x != nil {
-		return x.Hint
-	}
-	return ""
-}
-
-func (x *WarningDetail) GetPlace() *SourcePlace {
-	if x != nil {
-		return x.Place
-	}
-	return nil
-}
-
-func (x *WarningDetail) GetDocumentation() string {
-	if x != nil {
-		return x.Documentation
-	}
-	return ""
-}
-
 type SourcePlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Field         string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
@@ -162,7 +86,7 @@ type SourcePlace struct {
 
 func (x *SourcePlace) Reset() {
 	*x = SourcePlace{}
-	mi := &file_annals_goclient_error_proto_msgTypes[2]
+	mi := &file_annals_goclient_error_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -174,7 +98,7 @@ func (x *SourcePlace) String() string {
 func (*SourcePlace) ProtoMessage() {}
 
 func (x *SourcePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_error_proto_msgTypes[2]
+	mi := &file_annals_goclient_error_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -187,7 +111,7 @@ func (x *SourcePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourcePlace.ProtoReflect.Descriptor instead.
 func (*SourcePlace) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_error_proto_rawDescGZIP(), []int{2}
+	return file_annals_goclient_error_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *SourcePlace) GetField() string {
@@ -232,13 +156,7 @@ const file_annals_goclient_error_proto_rawDesc = "" +
 	"\x1bannals/goclient/error.proto\x12\x0fannals.goclient\x1a annals/goclient/error_code.proto\"q\n" +
 	"\vErrorDetail\x12.\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1a.annals.goclient.ErrorCodeR\x04code\x122\n" +
-	"\x05place\x18\x02 \x01(\v2\x1c.annals.goclient.SourcePlaceR\x05place\"\xab\x01\n" +
-	"\rWarningDetail\x12\x12\n" +
-	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\tR\x04hint\x122\n" +
-	"\x05place\x18\x04 \x01(\v2\x1c.annals.goclient.SourcePlaceR\x05place\x12$\n" +
-	"\rdocumentation\x18\x05 \x01(\tR\rdocumentation\"\x89\x01\n" +
+	"\x05place\x18\x02 \x01(\v2\x1c.annals.goclient.SourcePlaceR\x05place\"\x89\x01\n" +
 	"\vSourcePlace\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1d\n" +
 	"\n" +
@@ -260,22 +178,20 @@ func file_annals_goclient_error_proto_rawDescGZIP() []byte {
 	return file_annals_goclient_error_proto_rawDescData
 }
 
-var file_annals_goclient_error_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_annals_goclient_error_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_annals_goclient_error_proto_goTypes = []any{
-	(*ErrorDetail)(nil),   // 0: annals.goclient.ErrorDetail
-	(*WarningDetail)(nil), // 1: annals.goclient.WarningDetail
-	(*SourcePlace)(nil),   // 2: annals.goclient.SourcePlace
-	(ErrorCode)(0),        // 3: annals.goclient.ErrorCode
+	(*ErrorDetail)(nil), // 0: annals.goclient.ErrorDetail
+	(*SourcePlace)(nil), // 1: annals.goclient.SourcePlace
+	(ErrorCode)(0),      // 2: annals.goclient.ErrorCode
 }
 var file_annals_goclient_error_proto_depIdxs = []int32{
-	3, // 0: annals.goclient.ErrorDetail.code:type_name -> annals.goclient.ErrorCode
-	2, // 1: annals.goclient.ErrorDetail.place:type_name -> annals.goclient.SourcePlace
-	2, // 2: annals.goclient.WarningDetail.place:type_name -> annals.goclient.SourcePlace
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2, // 0: annals.goclient.ErrorDetail.code:type_name -> annals.goclient.ErrorCode
+	1, // 1: annals.goclient.ErrorDetail.place:type_name -> annals.goclient.SourcePlace
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_error_proto_init() }
@@ -290,7 +206,7 @@ func file_annals_goclient_error_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_annals_goclient_error_proto_rawDesc), len(file_annals_goclient_error_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

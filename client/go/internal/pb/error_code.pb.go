@@ -161,11 +161,14 @@ const (
 	ErrorCode_ERROR_CODE_NESTED_COMMIT              ErrorCode = 134
 	ErrorCode_ERROR_CODE_REVERT_CONFLICT            ErrorCode = 135
 	ErrorCode_ERROR_CODE_NOT_REVERTIBLE             ErrorCode = 136
-	ErrorCode_ERROR_CODE_STRICT_WARNING             ErrorCode = 137
-	ErrorCode_ERROR_CODE_TRUNCATED_READ             ErrorCode = 138
 	ErrorCode_ERROR_CODE_CALL_CONFLICT              ErrorCode = 139
 	ErrorCode_ERROR_CODE_ACCESS_WIDENED             ErrorCode = 140
 	ErrorCode_ERROR_CODE_BACKUP_INCOMPLETE          ErrorCode = 141
+	ErrorCode_ERROR_CODE_AMBIGUOUS_AGGREGATE        ErrorCode = 142
+	ErrorCode_ERROR_CODE_TOO_MANY_ROWS              ErrorCode = 143
+	ErrorCode_ERROR_CODE_INCOMPARABLE_TYPES         ErrorCode = 144
+	ErrorCode_ERROR_CODE_UNJOINED_VARIABLE          ErrorCode = 145
+	ErrorCode_ERROR_CODE_OUTDATED_FUNCTION          ErrorCode = 146
 )
 
 // Enum value maps for ErrorCode.
@@ -308,11 +311,14 @@ var (
 		134: "ERROR_CODE_NESTED_COMMIT",
 		135: "ERROR_CODE_REVERT_CONFLICT",
 		136: "ERROR_CODE_NOT_REVERTIBLE",
-		137: "ERROR_CODE_STRICT_WARNING",
-		138: "ERROR_CODE_TRUNCATED_READ",
 		139: "ERROR_CODE_CALL_CONFLICT",
 		140: "ERROR_CODE_ACCESS_WIDENED",
 		141: "ERROR_CODE_BACKUP_INCOMPLETE",
+		142: "ERROR_CODE_AMBIGUOUS_AGGREGATE",
+		143: "ERROR_CODE_TOO_MANY_ROWS",
+		144: "ERROR_CODE_INCOMPARABLE_TYPES",
+		145: "ERROR_CODE_UNJOINED_VARIABLE",
+		146: "ERROR_CODE_OUTDATED_FUNCTION",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                0,
@@ -452,11 +458,14 @@ var (
 		"ERROR_CODE_NESTED_COMMIT":              134,
 		"ERROR_CODE_REVERT_CONFLICT":            135,
 		"ERROR_CODE_NOT_REVERTIBLE":             136,
-		"ERROR_CODE_STRICT_WARNING":             137,
-		"ERROR_CODE_TRUNCATED_READ":             138,
 		"ERROR_CODE_CALL_CONFLICT":              139,
 		"ERROR_CODE_ACCESS_WIDENED":             140,
 		"ERROR_CODE_BACKUP_INCOMPLETE":          141,
+		"ERROR_CODE_AMBIGUOUS_AGGREGATE":        142,
+		"ERROR_CODE_TOO_MANY_ROWS":              143,
+		"ERROR_CODE_INCOMPARABLE_TYPES":         144,
+		"ERROR_CODE_UNJOINED_VARIABLE":          145,
+		"ERROR_CODE_OUTDATED_FUNCTION":          146,
 	}
 )
 
@@ -491,7 +500,7 @@ var File_annals_goclient_error_code_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_error_code_proto_rawDesc = "" +
 	"\n" +
-	" annals/goclient/error_code.proto\x12\x0fannals.goclient*\xe3#\n" +
+	" annals/goclient/error_code.proto\x12\x0fannals.goclient*\x97%\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ERROR_CODE_NOT_LEADER\x10\x01\x12\x1a\n" +
@@ -630,12 +639,15 @@ const file_annals_goclient_error_code_proto_rawDesc = "" +
 	"\x1cERROR_CODE_ENTITY_REFERENCED\x10\x85\x01\x12\x1d\n" +
 	"\x18ERROR_CODE_NESTED_COMMIT\x10\x86\x01\x12\x1f\n" +
 	"\x1aERROR_CODE_REVERT_CONFLICT\x10\x87\x01\x12\x1e\n" +
-	"\x19ERROR_CODE_NOT_REVERTIBLE\x10\x88\x01\x12\x1e\n" +
-	"\x19ERROR_CODE_STRICT_WARNING\x10\x89\x01\x12\x1e\n" +
-	"\x19ERROR_CODE_TRUNCATED_READ\x10\x8a\x01\x12\x1d\n" +
+	"\x19ERROR_CODE_NOT_REVERTIBLE\x10\x88\x01\x12\x1d\n" +
 	"\x18ERROR_CODE_CALL_CONFLICT\x10\x8b\x01\x12\x1e\n" +
 	"\x19ERROR_CODE_ACCESS_WIDENED\x10\x8c\x01\x12!\n" +
-	"\x1cERROR_CODE_BACKUP_INCOMPLETE\x10\x8d\x01B\x1a\n" +
+	"\x1cERROR_CODE_BACKUP_INCOMPLETE\x10\x8d\x01\x12#\n" +
+	"\x1eERROR_CODE_AMBIGUOUS_AGGREGATE\x10\x8e\x01\x12\x1d\n" +
+	"\x18ERROR_CODE_TOO_MANY_ROWS\x10\x8f\x01\x12\"\n" +
+	"\x1dERROR_CODE_INCOMPARABLE_TYPES\x10\x90\x01\x12!\n" +
+	"\x1cERROR_CODE_UNJOINED_VARIABLE\x10\x91\x01\x12!\n" +
+	"\x1cERROR_CODE_OUTDATED_FUNCTION\x10\x92\x01\"\x06\b\x89\x01\x10\x89\x01\"\x06\b\x8a\x01\x10\x8a\x01*\x19ERROR_CODE_STRICT_WARNING*\x19ERROR_CODE_TRUNCATED_READB\x1a\n" +
 	"\tannals.v1P\x01Z\vinternal/pbb\x06proto3"
 
 var (

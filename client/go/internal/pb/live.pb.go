@@ -873,7 +873,6 @@ type LiveChange struct {
 	Ended         bool                   `protobuf:"varint,10,opt,name=ended,proto3" json:"ended,omitempty"`
 	ResumeToken   []byte                 `protobuf:"bytes,11,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	Digest        []byte                 `protobuf:"bytes,12,opt,name=digest,proto3" json:"digest,omitempty"`
-	Warnings      []*WarningDetail       `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -988,13 +987,6 @@ func (x *LiveChange) GetResumeToken() []byte {
 func (x *LiveChange) GetDigest() []byte {
 	if x != nil {
 		return x.Digest
-	}
-	return nil
-}
-
-func (x *LiveChange) GetWarnings() []*WarningDetail {
-	if x != nil {
-		return x.Warnings
 	}
 	return nil
 }
@@ -1401,7 +1393,7 @@ var File_annals_goclient_live_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_live_proto_rawDesc = "" +
 	"\n" +
-	"\x1aannals/goclient/live.proto\x12\x0fannals.goclient\x1a\x1cannals/goclient/common.proto\x1a\x1bannals/goclient/error.proto\x1a\x1bannals/goclient/query.proto\x1a\x1bannals/goclient/value.proto\"\x95\x02\n" +
+	"\x1aannals/goclient/live.proto\x12\x0fannals.goclient\x1a\x1cannals/goclient/common.proto\x1a\x1bannals/goclient/query.proto\x1a\x1bannals/goclient/value.proto\"\x95\x02\n" +
 	"\vLiveRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12-\n" +
 	"\x04open\x18\x02 \x01(\v2\x19.annals.goclient.LiveOpenR\x04open\x12 \n" +
@@ -1465,7 +1457,7 @@ const file_annals_goclient_live_proto_rawDesc = "" +
 	"instant_ms\x18\x03 \x01(\x12R\tinstantMs\x12\x1b\n" +
 	"\texcised_t\x18\x04 \x01(\x04R\bexcisedT\x12$\n" +
 	"\x0eschema_on_read\x18\x05 \x01(\bR\fschemaOnRead\x12 \n" +
-	"\vfingerprint\x18\x06 \x01(\fR\vfingerprint\"\xe9\x03\n" +
+	"\vfingerprint\x18\x06 \x01(\fR\vfingerprint\"\xbd\x03\n" +
 	"\n" +
 	"LiveChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
@@ -1480,8 +1472,7 @@ const file_annals_goclient_live_proto_rawDesc = "" +
 	"\x05ended\x18\n" +
 	" \x01(\bR\x05ended\x12!\n" +
 	"\fresume_token\x18\v \x01(\fR\vresumeToken\x12\x16\n" +
-	"\x06digest\x18\f \x01(\fR\x06digest\x12:\n" +
-	"\bwarnings\x18\r \x03(\v2\x1e.annals.goclient.WarningDetailR\bwarnings\"N\n" +
+	"\x06digest\x18\f \x01(\fR\x06digestJ\x04\b\r\x10\x0eR\bwarnings\"N\n" +
 	"\x06Splice\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\rR\aremoved\x12\x1a\n" +
@@ -1556,8 +1547,7 @@ var file_annals_goclient_live_proto_goTypes = []any{
 	(*TransactionData)(nil),             // 22: annals.goclient.TransactionData
 	(*ResultHeader)(nil),                // 23: annals.goclient.ResultHeader
 	(*Chunk)(nil),                       // 24: annals.goclient.Chunk
-	(*WarningDetail)(nil),               // 25: annals.goclient.WarningDetail
-	(*TransactionReport)(nil),           // 26: annals.goclient.TransactionReport
+	(*TransactionReport)(nil),           // 25: annals.goclient.TransactionReport
 }
 var file_annals_goclient_live_proto_depIdxs = []int32{
 	1,  // 0: annals.goclient.LiveRequest.open:type_name -> annals.goclient.LiveOpen
@@ -1583,23 +1573,22 @@ var file_annals_goclient_live_proto_depIdxs = []int32{
 	24, // 20: annals.goclient.LiveChange.rows:type_name -> annals.goclient.Chunk
 	24, // 21: annals.goclient.LiveChange.retracted:type_name -> annals.goclient.Chunk
 	24, // 22: annals.goclient.LiveChange.asserted:type_name -> annals.goclient.Chunk
-	25, // 23: annals.goclient.LiveChange.warnings:type_name -> annals.goclient.WarningDetail
-	26, // 24: annals.goclient.LiveOutcome.committed:type_name -> annals.goclient.TransactionReport
-	19, // 25: annals.goclient.FollowRequest.database:type_name -> annals.goclient.DatabaseValue
-	24, // 26: annals.goclient.FollowResponse.datoms:type_name -> annals.goclient.Chunk
-	19, // 27: annals.goclient.ExplainSubscriptionRequest.database:type_name -> annals.goclient.DatabaseValue
-	3,  // 28: annals.goclient.ExplainSubscriptionRequest.subscription:type_name -> annals.goclient.Subscription
-	0,  // 29: annals.goclient.LiveService.Live:input_type -> annals.goclient.LiveRequest
-	15, // 30: annals.goclient.LiveService.Follow:input_type -> annals.goclient.FollowRequest
-	17, // 31: annals.goclient.LiveService.ExplainSubscription:input_type -> annals.goclient.ExplainSubscriptionRequest
-	8,  // 32: annals.goclient.LiveService.Live:output_type -> annals.goclient.LiveResponse
-	16, // 33: annals.goclient.LiveService.Follow:output_type -> annals.goclient.FollowResponse
-	18, // 34: annals.goclient.LiveService.ExplainSubscription:output_type -> annals.goclient.ExplainSubscriptionResponse
-	32, // [32:35] is the sub-list for method output_type
-	29, // [29:32] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	25, // 23: annals.goclient.LiveOutcome.committed:type_name -> annals.goclient.TransactionReport
+	19, // 24: annals.goclient.FollowRequest.database:type_name -> annals.goclient.DatabaseValue
+	24, // 25: annals.goclient.FollowResponse.datoms:type_name -> annals.goclient.Chunk
+	19, // 26: annals.goclient.ExplainSubscriptionRequest.database:type_name -> annals.goclient.DatabaseValue
+	3,  // 27: annals.goclient.ExplainSubscriptionRequest.subscription:type_name -> annals.goclient.Subscription
+	0,  // 28: annals.goclient.LiveService.Live:input_type -> annals.goclient.LiveRequest
+	15, // 29: annals.goclient.LiveService.Follow:input_type -> annals.goclient.FollowRequest
+	17, // 30: annals.goclient.LiveService.ExplainSubscription:input_type -> annals.goclient.ExplainSubscriptionRequest
+	8,  // 31: annals.goclient.LiveService.Live:output_type -> annals.goclient.LiveResponse
+	16, // 32: annals.goclient.LiveService.Follow:output_type -> annals.goclient.FollowResponse
+	18, // 33: annals.goclient.LiveService.ExplainSubscription:output_type -> annals.goclient.ExplainSubscriptionResponse
+	31, // [31:34] is the sub-list for method output_type
+	28, // [28:31] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_live_proto_init() }
@@ -1608,7 +1597,6 @@ func file_annals_goclient_live_proto_init() {
 		return
 	}
 	file_annals_goclient_common_proto_init()
-	file_annals_goclient_error_proto_init()
 	file_annals_goclient_query_proto_init()
 	file_annals_goclient_value_proto_init()
 	file_annals_goclient_live_proto_msgTypes[3].OneofWrappers = []any{

@@ -1023,7 +1023,6 @@ type PullResponse struct {
 	BasisT           uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	Values           []*Value               `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
 	TransactionToken []byte                 `protobuf:"bytes,4,opt,name=transaction_token,json=transactionToken,proto3" json:"transaction_token,omitempty"`
-	Warnings         []*WarningDetail       `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1082,13 +1081,6 @@ func (x *PullResponse) GetValues() []*Value {
 func (x *PullResponse) GetTransactionToken() []byte {
 	if x != nil {
 		return x.TransactionToken
-	}
-	return nil
-}
-
-func (x *PullResponse) GetWarnings() []*WarningDetail {
-	if x != nil {
-		return x.Warnings
 	}
 	return nil
 }
@@ -2135,7 +2127,7 @@ var File_annals_goclient_query_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_query_proto_rawDesc = "" +
 	"\n" +
-	"\x1bannals/goclient/query.proto\x12\x0fannals.goclient\x1a\x1cannals/goclient/common.proto\x1a\x1bannals/goclient/error.proto\x1a\x1bannals/goclient/value.proto\"\x83\x02\n" +
+	"\x1bannals/goclient/query.proto\x12\x0fannals.goclient\x1a\x1cannals/goclient/common.proto\x1a\x1bannals/goclient/value.proto\"\x83\x02\n" +
 	"\fQueryRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x12\n" +
@@ -2196,13 +2188,12 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\x12;\n" +
 	"\ventity_refs\x18\x05 \x03(\v2\x1a.annals.goclient.EntityRefR\n" +
 	"entityRefs\x12!\n" +
-	"\fanswer_bytes\x18\x06 \x01(\rR\vanswerBytes\"\xe2\x01\n" +
+	"\fanswer_bytes\x18\x06 \x01(\rR\vanswerBytes\"\xb6\x01\n" +
 	"\fPullResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12.\n" +
 	"\x06values\x18\x03 \x03(\v2\x16.annals.goclient.ValueR\x06values\x12+\n" +
-	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\x12:\n" +
-	"\bwarnings\x18\x05 \x03(\v2\x1e.annals.goclient.WarningDetailR\bwarnings\"\x90\x01\n" +
+	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionTokenJ\x04\b\x05\x10\x06R\bwarnings\"\x90\x01\n" +
 	"\x10SpeculateRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x1d\n" +
 	"\n" +
@@ -2360,9 +2351,8 @@ var file_annals_goclient_query_proto_goTypes = []any{
 	(*ResultHeader)(nil),      // 30: annals.goclient.ResultHeader
 	(*ResultTrailer)(nil),     // 31: annals.goclient.ResultTrailer
 	(*EntityRef)(nil),         // 32: annals.goclient.EntityRef
-	(*WarningDetail)(nil),     // 33: annals.goclient.WarningDetail
-	(*TransactionReport)(nil), // 34: annals.goclient.TransactionReport
-	(*TimePoint)(nil),         // 35: annals.goclient.TimePoint
+	(*TransactionReport)(nil), // 33: annals.goclient.TransactionReport
+	(*TimePoint)(nil),         // 34: annals.goclient.TimePoint
 }
 var file_annals_goclient_query_proto_depIdxs = []int32{
 	26, // 0: annals.goclient.QueryRequest.database:type_name -> annals.goclient.DatabaseValue
@@ -2392,65 +2382,64 @@ var file_annals_goclient_query_proto_depIdxs = []int32{
 	26, // 24: annals.goclient.PullRequest.database:type_name -> annals.goclient.DatabaseValue
 	32, // 25: annals.goclient.PullRequest.entity_refs:type_name -> annals.goclient.EntityRef
 	28, // 26: annals.goclient.PullResponse.values:type_name -> annals.goclient.Value
-	33, // 27: annals.goclient.PullResponse.warnings:type_name -> annals.goclient.WarningDetail
-	26, // 28: annals.goclient.SpeculateRequest.database:type_name -> annals.goclient.DatabaseValue
-	34, // 29: annals.goclient.SpeculateResponse.reports:type_name -> annals.goclient.TransactionReport
-	26, // 30: annals.goclient.DatomsRequest.database:type_name -> annals.goclient.DatabaseValue
-	0,  // 31: annals.goclient.DatomsRequest.index:type_name -> annals.goclient.IndexKind
-	1,  // 32: annals.goclient.DatomsRequest.mode:type_name -> annals.goclient.DatomsMode
-	27, // 33: annals.goclient.DatomsRequest.options:type_name -> annals.goclient.StreamOptions
-	28, // 34: annals.goclient.DatomsRequest.component_values:type_name -> annals.goclient.Value
-	30, // 35: annals.goclient.DatomsResponse.header:type_name -> annals.goclient.ResultHeader
-	29, // 36: annals.goclient.DatomsResponse.chunk:type_name -> annals.goclient.Chunk
-	31, // 37: annals.goclient.DatomsResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	26, // 38: annals.goclient.LogRequest.database:type_name -> annals.goclient.DatabaseValue
-	35, // 39: annals.goclient.LogRequest.from:type_name -> annals.goclient.TimePoint
-	35, // 40: annals.goclient.LogRequest.to:type_name -> annals.goclient.TimePoint
-	27, // 41: annals.goclient.LogRequest.options:type_name -> annals.goclient.StreamOptions
-	35, // 42: annals.goclient.LogRequest.start:type_name -> annals.goclient.TimePoint
-	35, // 43: annals.goclient.LogRequest.end:type_name -> annals.goclient.TimePoint
-	30, // 44: annals.goclient.LogResponse.header:type_name -> annals.goclient.ResultHeader
-	29, // 45: annals.goclient.LogResponse.chunk:type_name -> annals.goclient.Chunk
-	31, // 46: annals.goclient.LogResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	26, // 47: annals.goclient.IndexPullRequest.database:type_name -> annals.goclient.DatabaseValue
-	0,  // 48: annals.goclient.IndexPullRequest.index:type_name -> annals.goclient.IndexKind
-	27, // 49: annals.goclient.IndexPullRequest.options:type_name -> annals.goclient.StreamOptions
-	28, // 50: annals.goclient.IndexPullRequest.start_values:type_name -> annals.goclient.Value
-	30, // 51: annals.goclient.IndexPullResponse.header:type_name -> annals.goclient.ResultHeader
-	29, // 52: annals.goclient.IndexPullResponse.chunk:type_name -> annals.goclient.Chunk
-	31, // 53: annals.goclient.IndexPullResponse.trailer:type_name -> annals.goclient.ResultTrailer
-	26, // 54: annals.goclient.EntityRequest.database:type_name -> annals.goclient.DatabaseValue
-	32, // 55: annals.goclient.EntityRequest.entity_refs:type_name -> annals.goclient.EntityRef
-	28, // 56: annals.goclient.EntityResponse.values:type_name -> annals.goclient.Value
-	26, // 57: annals.goclient.DbStatsRequest.database:type_name -> annals.goclient.DatabaseValue
-	25, // 58: annals.goclient.DbStatsResponse.attributes:type_name -> annals.goclient.AttributeStats
-	2,  // 59: annals.goclient.QueryService.Query:input_type -> annals.goclient.QueryRequest
-	5,  // 60: annals.goclient.QueryService.ReadChunk:input_type -> annals.goclient.ReadChunkRequest
-	7,  // 61: annals.goclient.QueryService.Read:input_type -> annals.goclient.ReadRequest
-	9,  // 62: annals.goclient.QueryService.Explain:input_type -> annals.goclient.ExplainRequest
-	11, // 63: annals.goclient.QueryService.Pull:input_type -> annals.goclient.PullRequest
-	13, // 64: annals.goclient.QueryService.Speculate:input_type -> annals.goclient.SpeculateRequest
-	15, // 65: annals.goclient.QueryService.Datoms:input_type -> annals.goclient.DatomsRequest
-	17, // 66: annals.goclient.QueryService.Log:input_type -> annals.goclient.LogRequest
-	19, // 67: annals.goclient.QueryService.IndexPull:input_type -> annals.goclient.IndexPullRequest
-	21, // 68: annals.goclient.QueryService.Entity:input_type -> annals.goclient.EntityRequest
-	23, // 69: annals.goclient.QueryService.DbStats:input_type -> annals.goclient.DbStatsRequest
-	4,  // 70: annals.goclient.QueryService.Query:output_type -> annals.goclient.QueryResponse
-	6,  // 71: annals.goclient.QueryService.ReadChunk:output_type -> annals.goclient.ReadChunkResponse
-	8,  // 72: annals.goclient.QueryService.Read:output_type -> annals.goclient.ReadResponse
-	10, // 73: annals.goclient.QueryService.Explain:output_type -> annals.goclient.ExplainResponse
-	12, // 74: annals.goclient.QueryService.Pull:output_type -> annals.goclient.PullResponse
-	14, // 75: annals.goclient.QueryService.Speculate:output_type -> annals.goclient.SpeculateResponse
-	16, // 76: annals.goclient.QueryService.Datoms:output_type -> annals.goclient.DatomsResponse
-	18, // 77: annals.goclient.QueryService.Log:output_type -> annals.goclient.LogResponse
-	20, // 78: annals.goclient.QueryService.IndexPull:output_type -> annals.goclient.IndexPullResponse
-	22, // 79: annals.goclient.QueryService.Entity:output_type -> annals.goclient.EntityResponse
-	24, // 80: annals.goclient.QueryService.DbStats:output_type -> annals.goclient.DbStatsResponse
-	70, // [70:81] is the sub-list for method output_type
-	59, // [59:70] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	26, // 27: annals.goclient.SpeculateRequest.database:type_name -> annals.goclient.DatabaseValue
+	33, // 28: annals.goclient.SpeculateResponse.reports:type_name -> annals.goclient.TransactionReport
+	26, // 29: annals.goclient.DatomsRequest.database:type_name -> annals.goclient.DatabaseValue
+	0,  // 30: annals.goclient.DatomsRequest.index:type_name -> annals.goclient.IndexKind
+	1,  // 31: annals.goclient.DatomsRequest.mode:type_name -> annals.goclient.DatomsMode
+	27, // 32: annals.goclient.DatomsRequest.options:type_name -> annals.goclient.StreamOptions
+	28, // 33: annals.goclient.DatomsRequest.component_values:type_name -> annals.goclient.Value
+	30, // 34: annals.goclient.DatomsResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 35: annals.goclient.DatomsResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 36: annals.goclient.DatomsResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	26, // 37: annals.goclient.LogRequest.database:type_name -> annals.goclient.DatabaseValue
+	34, // 38: annals.goclient.LogRequest.from:type_name -> annals.goclient.TimePoint
+	34, // 39: annals.goclient.LogRequest.to:type_name -> annals.goclient.TimePoint
+	27, // 40: annals.goclient.LogRequest.options:type_name -> annals.goclient.StreamOptions
+	34, // 41: annals.goclient.LogRequest.start:type_name -> annals.goclient.TimePoint
+	34, // 42: annals.goclient.LogRequest.end:type_name -> annals.goclient.TimePoint
+	30, // 43: annals.goclient.LogResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 44: annals.goclient.LogResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 45: annals.goclient.LogResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	26, // 46: annals.goclient.IndexPullRequest.database:type_name -> annals.goclient.DatabaseValue
+	0,  // 47: annals.goclient.IndexPullRequest.index:type_name -> annals.goclient.IndexKind
+	27, // 48: annals.goclient.IndexPullRequest.options:type_name -> annals.goclient.StreamOptions
+	28, // 49: annals.goclient.IndexPullRequest.start_values:type_name -> annals.goclient.Value
+	30, // 50: annals.goclient.IndexPullResponse.header:type_name -> annals.goclient.ResultHeader
+	29, // 51: annals.goclient.IndexPullResponse.chunk:type_name -> annals.goclient.Chunk
+	31, // 52: annals.goclient.IndexPullResponse.trailer:type_name -> annals.goclient.ResultTrailer
+	26, // 53: annals.goclient.EntityRequest.database:type_name -> annals.goclient.DatabaseValue
+	32, // 54: annals.goclient.EntityRequest.entity_refs:type_name -> annals.goclient.EntityRef
+	28, // 55: annals.goclient.EntityResponse.values:type_name -> annals.goclient.Value
+	26, // 56: annals.goclient.DbStatsRequest.database:type_name -> annals.goclient.DatabaseValue
+	25, // 57: annals.goclient.DbStatsResponse.attributes:type_name -> annals.goclient.AttributeStats
+	2,  // 58: annals.goclient.QueryService.Query:input_type -> annals.goclient.QueryRequest
+	5,  // 59: annals.goclient.QueryService.ReadChunk:input_type -> annals.goclient.ReadChunkRequest
+	7,  // 60: annals.goclient.QueryService.Read:input_type -> annals.goclient.ReadRequest
+	9,  // 61: annals.goclient.QueryService.Explain:input_type -> annals.goclient.ExplainRequest
+	11, // 62: annals.goclient.QueryService.Pull:input_type -> annals.goclient.PullRequest
+	13, // 63: annals.goclient.QueryService.Speculate:input_type -> annals.goclient.SpeculateRequest
+	15, // 64: annals.goclient.QueryService.Datoms:input_type -> annals.goclient.DatomsRequest
+	17, // 65: annals.goclient.QueryService.Log:input_type -> annals.goclient.LogRequest
+	19, // 66: annals.goclient.QueryService.IndexPull:input_type -> annals.goclient.IndexPullRequest
+	21, // 67: annals.goclient.QueryService.Entity:input_type -> annals.goclient.EntityRequest
+	23, // 68: annals.goclient.QueryService.DbStats:input_type -> annals.goclient.DbStatsRequest
+	4,  // 69: annals.goclient.QueryService.Query:output_type -> annals.goclient.QueryResponse
+	6,  // 70: annals.goclient.QueryService.ReadChunk:output_type -> annals.goclient.ReadChunkResponse
+	8,  // 71: annals.goclient.QueryService.Read:output_type -> annals.goclient.ReadResponse
+	10, // 72: annals.goclient.QueryService.Explain:output_type -> annals.goclient.ExplainResponse
+	12, // 73: annals.goclient.QueryService.Pull:output_type -> annals.goclient.PullResponse
+	14, // 74: annals.goclient.QueryService.Speculate:output_type -> annals.goclient.SpeculateResponse
+	16, // 75: annals.goclient.QueryService.Datoms:output_type -> annals.goclient.DatomsResponse
+	18, // 76: annals.goclient.QueryService.Log:output_type -> annals.goclient.LogResponse
+	20, // 77: annals.goclient.QueryService.IndexPull:output_type -> annals.goclient.IndexPullResponse
+	22, // 78: annals.goclient.QueryService.Entity:output_type -> annals.goclient.EntityResponse
+	24, // 79: annals.goclient.QueryService.DbStats:output_type -> annals.goclient.DbStatsResponse
+	69, // [69:80] is the sub-list for method output_type
+	58, // [58:69] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_query_proto_init() }
@@ -2459,7 +2448,6 @@ func file_annals_goclient_query_proto_init() {
 		return
 	}
 	file_annals_goclient_common_proto_init()
-	file_annals_goclient_error_proto_init()
 	file_annals_goclient_value_proto_init()
 	file_annals_goclient_query_proto_msgTypes[1].OneofWrappers = []any{
 		(*QueryInput_Value)(nil),

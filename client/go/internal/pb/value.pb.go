@@ -705,7 +705,6 @@ type Chunk struct {
 	Columns       []*Column              `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
 	ResumeToken   []byte                 `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	RowsSent      uint64                 `protobuf:"varint,4,opt,name=rows_sent,json=rowsSent,proto3" json:"rows_sent,omitempty"`
-	Warnings      []*WarningDetail       `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,13 +765,6 @@ func (x *Chunk) GetRowsSent() uint64 {
 		return x.RowsSent
 	}
 	return 0
-}
-
-func (x *Chunk) GetWarnings() []*WarningDetail {
-	if x != nil {
-		return x.Warnings
-	}
-	return nil
 }
 
 type Column struct {
@@ -1493,7 +1485,7 @@ var File_annals_goclient_value_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_value_proto_rawDesc = "" +
 	"\n" +
-	"\x1bannals/goclient/value.proto\x12\x0fannals.goclient\x1a\x1bannals/goclient/error.proto\"\xc4\b\n" +
+	"\x1bannals/goclient/value.proto\x12\x0fannals.goclient\"\xc4\b\n" +
 	"\x05Value\x12#\n" +
 	"\fstring_value\x18\x01 \x01(\tH\x00R\vstringValue\x12%\n" +
 	"\rkeyword_value\x18\x02 \x01(\tH\x00R\fkeywordValue\x12#\n" +
@@ -1538,13 +1530,12 @@ const file_annals_goclient_value_proto_rawDesc = "" +
 	"\x06values\x18\x02 \x03(\v2\x16.annals.goclient.ValueR\x06values\"M\n" +
 	"\vTaggedValue\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\tR\x03tag\x12,\n" +
-	"\x05value\x18\x02 \x01(\v2\x16.annals.goclient.ValueR\x05value\"\xd3\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.annals.goclient.ValueR\x05value\"\xa7\x01\n" +
 	"\x05Chunk\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\rR\browCount\x121\n" +
 	"\acolumns\x18\x02 \x03(\v2\x17.annals.goclient.ColumnR\acolumns\x12!\n" +
 	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\x12\x1b\n" +
-	"\trows_sent\x18\x04 \x01(\x04R\browsSent\x12:\n" +
-	"\bwarnings\x18\x05 \x03(\v2\x1e.annals.goclient.WarningDetailR\bwarnings\"\xe0\x04\n" +
+	"\trows_sent\x18\x04 \x01(\x04R\browsSentJ\x04\b\x05\x10\x06R\bwarnings\"\xe0\x04\n" +
 	"\x06Column\x120\n" +
 	"\x04refs\x18\x01 \x01(\v2\x1a.annals.goclient.RefColumnH\x00R\x04refs\x123\n" +
 	"\x05longs\x18\x02 \x01(\v2\x1b.annals.goclient.LongColumnH\x00R\x05longs\x12<\n" +
@@ -1633,7 +1624,6 @@ var file_annals_goclient_value_proto_goTypes = []any{
 	(*BoolColumn)(nil),       // 14: annals.goclient.BoolColumn
 	(*TextColumn)(nil),       // 15: annals.goclient.TextColumn
 	(*DictionaryColumn)(nil), // 16: annals.goclient.DictionaryColumn
-	(*WarningDetail)(nil),    // 17: annals.goclient.WarningDetail
 }
 var file_annals_goclient_value_proto_depIdxs = []int32{
 	2,  // 0: annals.goclient.Value.tuple_value:type_name -> annals.goclient.ValueList
@@ -1647,26 +1637,25 @@ var file_annals_goclient_value_proto_depIdxs = []int32{
 	1,  // 8: annals.goclient.ValueMap.values:type_name -> annals.goclient.Value
 	1,  // 9: annals.goclient.TaggedValue.value:type_name -> annals.goclient.Value
 	6,  // 10: annals.goclient.Chunk.columns:type_name -> annals.goclient.Column
-	17, // 11: annals.goclient.Chunk.warnings:type_name -> annals.goclient.WarningDetail
-	9,  // 12: annals.goclient.Column.refs:type_name -> annals.goclient.RefColumn
-	10, // 13: annals.goclient.Column.longs:type_name -> annals.goclient.LongColumn
-	11, // 14: annals.goclient.Column.instants:type_name -> annals.goclient.InstantColumn
-	12, // 15: annals.goclient.Column.doubles:type_name -> annals.goclient.DoubleColumn
-	13, // 16: annals.goclient.Column.floats:type_name -> annals.goclient.FloatColumn
-	14, // 17: annals.goclient.Column.bools:type_name -> annals.goclient.BoolColumn
-	15, // 18: annals.goclient.Column.texts:type_name -> annals.goclient.TextColumn
-	16, // 19: annals.goclient.Column.dictionary:type_name -> annals.goclient.DictionaryColumn
-	2,  // 20: annals.goclient.Column.values:type_name -> annals.goclient.ValueList
-	7,  // 21: annals.goclient.Column.records:type_name -> annals.goclient.RecordColumn
-	8,  // 22: annals.goclient.RecordColumn.fields:type_name -> annals.goclient.RecordField
-	6,  // 23: annals.goclient.RecordField.values:type_name -> annals.goclient.Column
-	0,  // 24: annals.goclient.TextColumn.kind:type_name -> annals.goclient.TextKind
-	15, // 25: annals.goclient.DictionaryColumn.entries:type_name -> annals.goclient.TextColumn
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	9,  // 11: annals.goclient.Column.refs:type_name -> annals.goclient.RefColumn
+	10, // 12: annals.goclient.Column.longs:type_name -> annals.goclient.LongColumn
+	11, // 13: annals.goclient.Column.instants:type_name -> annals.goclient.InstantColumn
+	12, // 14: annals.goclient.Column.doubles:type_name -> annals.goclient.DoubleColumn
+	13, // 15: annals.goclient.Column.floats:type_name -> annals.goclient.FloatColumn
+	14, // 16: annals.goclient.Column.bools:type_name -> annals.goclient.BoolColumn
+	15, // 17: annals.goclient.Column.texts:type_name -> annals.goclient.TextColumn
+	16, // 18: annals.goclient.Column.dictionary:type_name -> annals.goclient.DictionaryColumn
+	2,  // 19: annals.goclient.Column.values:type_name -> annals.goclient.ValueList
+	7,  // 20: annals.goclient.Column.records:type_name -> annals.goclient.RecordColumn
+	8,  // 21: annals.goclient.RecordColumn.fields:type_name -> annals.goclient.RecordField
+	6,  // 22: annals.goclient.RecordField.values:type_name -> annals.goclient.Column
+	0,  // 23: annals.goclient.TextColumn.kind:type_name -> annals.goclient.TextKind
+	15, // 24: annals.goclient.DictionaryColumn.entries:type_name -> annals.goclient.TextColumn
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_value_proto_init() }
@@ -1674,7 +1663,6 @@ func file_annals_goclient_value_proto_init() {
 	if File_annals_goclient_value_proto != nil {
 		return
 	}
-	file_annals_goclient_error_proto_init()
 	file_annals_goclient_value_proto_msgTypes[0].OneofWrappers = []any{
 		(*Value_StringValue)(nil),
 		(*Value_KeywordValue)(nil),

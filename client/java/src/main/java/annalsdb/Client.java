@@ -16,12 +16,10 @@ import annalsdb.internal.WhoAmIResponse;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import java.time.Duration;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.function.Consumer;
 
 /**
  * A set of connections to one cluster. It is thread-safe: create one per program. It spreads calls over the peer
@@ -32,7 +30,6 @@ public final class Client implements AutoCloseable {
     final Pool pool;
     final boolean multiplexes;
     final boolean routesByDatabase;
-    final WarningPolicy warnings;
     private final Duration timeout;
     private final ReadLevel level;
     private final Session session;
@@ -47,24 +44,23 @@ public final class Client implements AutoCloseable {
     }
 
     Client(Pool pool, Duration timeout) {
-        this(pool, timeout, ReadLevel.SESSION, new Session(), true, false, new WarningPolicy());
+        this(pool, timeout, ReadLevel.SESSION, new Session(), true, false);
     }
 
     private Client(Pool pool, Duration timeout, ReadLevel level, Session session, boolean multiplexes,
-        boolean routesByDatabase, WarningPolicy warnings) {
+        boolean routesByDatabase) {
         this.pool = pool;
         this.timeout = timeout;
         this.level = level;
         this.session = session;
         this.multiplexes = multiplexes;
         this.routesByDatabase = routesByDatabase;
-        this.warnings = warnings;
     }
 
     /** Returns a client whose databases read at a level. It shares the connections, so closing either closes both. */
     public Client withReadLevel(ReadLevel level) {
         Objects.requireNonNull(level);
-        return new Client(pool, timeout, level, session, multiplexes, routesByDatabase, warnings);
+        return new Client(pool, timeout, level, session, multiplexes, routesByDatabase);
     }
 
     /**
@@ -72,7 +68,7 @@ public final class Client implements AutoCloseable {
      * busy client sends its short reads on a shared stream. It shares the connections, so closing either closes both.
      */
     public Client withoutMultiplexing() {
-        return new Client(pool, timeout, level, session, false, routesByDatabase, warnings);
+        return new Client(pool, timeout, level, session, false, routesByDatabase);
     }
 
     /**
@@ -81,31 +77,7 @@ public final class Client implements AutoCloseable {
      * shares the connections, so closing either closes both.
      */
     public Client withRoutingByDatabase() {
-        return new Client(pool, timeout, level, session, multiplexes, true, warnings);
-    }
-
-    /**
-     * Returns a client whose reads, subscriptions, previews and speculations throw {@code STRICT_WARNING} if they have
-     * a {@link Warning}. Use it in tests. A commit never fails for that reason. It shares the connections.
-     */
-    public Client withStrictWarnings() {
-        return with(new WarningPolicy(true, warnings.ignored(), warnings.handler(), warnings.logged()));
-    }
-
-    /** Returns a client that also drops the warnings with these codes. It shares the connections. */
-    public Client withIgnoredWarnings(String... codes) {
-        var ignored = new HashSet<>(warnings.ignored());
-        ignored.addAll(List.of(codes));
-        return with(new WarningPolicy(warnings.isStrict(), ignored, warnings.handler(), warnings.logged()));
-    }
-
-    /**
-     * Returns a client that passes every {@link Warning} to a handler instead of logging it. The handler can run on any
-     * thread, including that of a {@link LiveSession}, so it must not block. It shares the connections.
-     */
-    public Client withWarningHandler(Consumer<? super Warning> handler) {
-        Objects.requireNonNull(handler);
-        return with(new WarningPolicy(warnings.isStrict(), warnings.ignored(), handler, warnings.logged()));
+        return new Client(pool, timeout, level, session, multiplexes, true);
     }
 
     /** Returns the current state of the named database, without contacting a server. */
@@ -199,10 +171,6 @@ public final class Client implements AutoCloseable {
     boolean syncedWithin(String name, Duration limit) {
         Long at = session.syncedAt.get(name);
         return at != null && Duration.ofNanos(System.nanoTime() - at).compareTo(limit) <= 0;
-    }
-
-    private Client with(WarningPolicy changed) {
-        return new Client(pool, timeout, level, session, multiplexes, routesByDatabase, changed);
     }
 
     private <R extends Message> Call<R> call(String method, R prototype) {

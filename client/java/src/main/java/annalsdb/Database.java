@@ -207,7 +207,7 @@ public final class Database implements DatabaseReader {
         var call = call("TransactService/Transact", TransactResponse.getDefaultInstance(), sources);
         call.inDoubt = outcomes().isUnknown(id);
         try {
-            return committed(call.unary(() -> request.setResent(call.inDoubt).build()), sources);
+            return committed(call.unary(() -> request.setResent(call.inDoubt).build()));
         } catch (AnnalsException e) {
             throw outcomes().decide(e, id, call.inDoubt);
         }
@@ -245,7 +245,7 @@ public final class Database implements DatabaseReader {
         observe(response.getIncarnation(), response.getBasisT());
         value.clearSeenIncarnation().setIncarnation(response.getIncarnation())
             .getReadLevelBuilder().setExactlyT(response.getBasisT());
-        return new Speculation(withView(value), Decoder.report(response.getReports(last), warnings(sources)));
+        return new Speculation(withView(value), Decoder.report(response.getReports(last)));
     }
 
     /** Runs a query. The arguments are the inputs other than {@code $}: values, {@link Edn} for rules, or databases. */
@@ -276,7 +276,6 @@ public final class Database implements DatabaseReader {
         var call = call("QueryService/Pull", PullResponse.getDefaultInstance(), Map.of("pattern", pattern));
         var response = multiplexable(call, pattern).unary(request);
         finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
-        warnings(call.sources).add(response.getWarningsList());
         return Decoder.entity(response.getValues(0));
     }
 
@@ -371,16 +370,9 @@ public final class Database implements DatabaseReader {
         return new Transactions(this, call, request.setDatabase(sessionValue()).setRowFormat(Decoder.ROW_FORMAT));
     }
 
-    Report committed(TransactResponse response, Map<String, String> sources) {
+    Report committed(TransactResponse response) {
         observe(response.getReport().getIncarnation(), response.getReport().getT());
-        var warnings = warnings(sources);
-        var report = CommitScope.record(Decoder.committed(response.getReport(), warnings));
-        warnings.reportCommitted();
-        return report;
-    }
-
-    WarningCollector warnings(Map<String, String> sources) {
-        return new WarningCollector(client.warnings, sources);
+        return CommitScope.record(Decoder.committed(response.getReport()));
     }
 
     Database within(TxAttempt attempt) {
@@ -393,7 +385,7 @@ public final class Database implements DatabaseReader {
         attempt.advance(response.getTransactionToken());
         observe(response.getIncarnation(), response.getBasisT());
         return Decoder.report(response.getReportsCount() > 0 ? response.getReports(0)
-            : TransactionReport.newBuilder().setT(response.getBasisT()).build(), warnings(Map.of()));
+            : TransactionReport.newBuilder().setT(response.getBasisT()).build());
     }
 
     private void finishRead(ByteString incarnation, long t, ByteString transactionToken) {
@@ -416,7 +408,7 @@ public final class Database implements DatabaseReader {
     private Rows read(ReadRequest.Builder request, Map<String, String> sources, boolean observe) {
         var call = call("QueryService/Read", ReadResponse.getDefaultInstance(), sources);
         if (request.hasQuery()) multiplexable(call, request.getQuery().getQuery());
-        var rows = new Rows(call, request, attempt != null, warnings(sources));
+        var rows = new Rows(call, request, attempt != null);
         if (observe || attempt != null) finishRead(rows.header.getIncarnation(), rows.t(), rows.transactionToken);
         return rows;
     }

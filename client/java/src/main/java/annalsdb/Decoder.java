@@ -51,17 +51,17 @@ final class Decoder {
             .toList();
     }
 
-    /** Decodes the report of a preview or a speculation, which strict mode can reject. */
-    static Report report(TransactionReport wire, WarningCollector warnings) {
-        return report(wire, null, warnings.add(wire.getWarningsList()));
+    /** Decodes the report of a preview or a speculation. */
+    static Report report(TransactionReport wire) {
+        return report(wire, null);
     }
 
-    /** Decodes the report of a commit, which has a read token. The caller then reports the warnings. */
-    static Report committed(TransactionReport wire, WarningCollector warnings) {
-        return report(wire, new Basis(wire.getIncarnation(), wire.getT()), warnings.record(wire.getWarningsList()));
+    /** Decodes the report of a commit, which has a read token. */
+    static Report committed(TransactionReport wire) {
+        return report(wire, new Basis(wire.getIncarnation(), wire.getT()));
     }
 
-    private static Report report(TransactionReport report, Basis basis, List<Warning> warnings) {
+    private static Report report(TransactionReport report, Basis basis) {
         var tempIds = new HashMap<String, Long>();
         report.getTempidsList().forEach(tempid -> tempIds.put(tempid.getName(), tempid.getEntity()));
         var c = chunk(report.getDatoms());
@@ -69,7 +69,7 @@ final class Decoder {
             .mapToObj(i -> new Datom((Long) c[0][i], (Keyword) c[1][i], c[2][i], (Long) c[3][i], (Boolean) c[4][i]))
                 .toList();
         return new Report(report.getT(), report.getTx(), Instant.ofEpochMilli(report.getInstantMs()),
-            Map.copyOf(tempIds), new Report.AnnotatedDatoms(datoms, basis, warnings));
+            Map.copyOf(tempIds), new Report.AnnotatedDatoms(datoms, basis));
     }
 
     /** Returns a pulled map, which is empty if nothing was found. */

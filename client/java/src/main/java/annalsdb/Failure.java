@@ -107,7 +107,7 @@ record Failure(String kind, String code, String message, String hint, Map<String
         };
     }
 
-    static String mark(SourcePlace place, Map<String, String> sources) {
+    private static String mark(SourcePlace place, Map<String, String> sources) {
         var text = ByteString.copyFromUtf8(sources.getOrDefault(place.getField(), ""));
         if (place.getLine() == 0 || text.isEmpty() || place.getEndByte() > text.size()) return "";
         String before = text.substring(0, place.getStartByte()).toStringUtf8();

@@ -3,7 +3,6 @@ package annalsdb;
 import annalsdb.LiveSession.State;
 import annalsdb.internal.DatabaseValue;
 import annalsdb.internal.LiveAdvance;
-import annalsdb.internal.LiveChange;
 import annalsdb.internal.LiveOpen;
 import annalsdb.internal.LiveOutcome;
 import annalsdb.internal.LiveRequest;
@@ -96,8 +95,7 @@ final class LiveCore {
         LiveResult<S> result) {
         return locked(() -> {
             checkOpen();
-            var subscription =
-                new Subscription<>(this, subject.setId(++lastId).build(), sources, result, database.warnings(sources));
+            var subscription = new Subscription<>(this, subject.setId(++lastId).build(), sources, result);
             subscriptions.put(subscription.id, subscription);
             if (connection != null) {
                 send(LiveRequest.newBuilder().addSubscribe(subscription.request()).setAtLeastT(requiredT()));
@@ -170,7 +168,6 @@ final class LiveCore {
 
     /** Keeps a response, and applies the update if this completes it. */
     void receive(LiveResponse response) {
-        response.getChangesList().forEach(this::acceptWarnings);
         update(() -> {
             if (connection == null) return;
             var parts = connection.parts();
@@ -183,19 +180,6 @@ final class LiveCore {
                 end(e, true); // before anyone can see a part of the update
             }
         });
-    }
-
-    /** Runs without the lock, because it calls the handler. Strict mode or the handler can end the subscription. */
-    private void acceptWarnings(LiveChange change) {
-        if (change.getWarningsCount() == 0 && !change.hasHeader()) return;
-        var subscription = locked(() -> subscriptions.get(change.getId()));
-        if (subscription == null) return;
-        try {
-            subscription.warnings.add(change.getHeader().getWarningDetailsList());
-            subscription.warnings.add(change.getWarningsList());
-        } catch (RuntimeException | AssertionError e) {
-            unsubscribe(subscription, AnnalsException.of(e));
-        }
     }
 
     /** Discards the stream and its incomplete update. The flag is false if it has certainly applied nothing. */
@@ -302,16 +286,11 @@ final class LiveCore {
     private void complete(LiveOutcome outcome) {
         var write = writes.get(outcome.getTxId());
         if (write == null) return;
-        var sources = Map.of("tx_data", write.data.getEdn());
         if (outcome.hasCommitted()) {
-            var warnings = database.warnings(sources);
-            var report = Decoder.committed(outcome.getCommitted(), warnings);
-            afterUpdate(() -> {
-                warnings.reportCommitted();
-                write.outcome.complete(report);
-            });
+            var report = Decoder.committed(outcome.getCommitted());
+            afterUpdate(() -> write.outcome.complete(report));
         } else {
-            var rejected = Failure.of(outcome.getRejected(), sources);
+            var rejected = Failure.of(outcome.getRejected(), Map.of("tx_data", write.data.getEdn()));
             database.observe(rejected);
             afterUpdate(() -> write.outcome.completeExceptionally(rejected.exception()));
         }

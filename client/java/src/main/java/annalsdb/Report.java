@@ -21,22 +21,15 @@ public record Report(long t, long tx, Instant instant, Map<String, Long> tempIds
         return datoms instanceof AnnotatedDatoms annotated && annotated.basis != null ? annotated.basis.token() : "";
     }
 
-    /** Returns the likely mistakes in the transaction. */
-    public List<Warning> warnings() {
-        return datoms instanceof AnnotatedDatoms annotated ? annotated.warnings : List.of();
-    }
-
-    /** Carries further fields, because another component would break the record patterns of existing applications. */
+    /** Carries the basis, because another component would break the record patterns of existing applications. */
     static final class AnnotatedDatoms extends AbstractList<Datom> implements RandomAccess {
         private final List<Datom> datoms;
         /** Null unless the transaction is committed. */
         private final Basis basis;
-        private final List<Warning> warnings;
 
-        AnnotatedDatoms(List<Datom> datoms, Basis basis, List<Warning> warnings) {
+        AnnotatedDatoms(List<Datom> datoms, Basis basis) {
             this.datoms = datoms;
             this.basis = basis;
-            this.warnings = warnings;
         }
 
         @Override

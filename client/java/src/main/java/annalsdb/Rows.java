@@ -25,7 +25,6 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
     private final Call<ReadResponse> call;
     private final ReadRequest.Builder request;
     private final List<String> names;
-    private final WarningCollector warnings;
     /** The unread chunks of a result that was received as a whole. */
     private final Queue<Chunk> buffered = new ArrayDeque<>();
     private Object[][] columns;
@@ -35,10 +34,9 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
     private boolean iterated;
 
     /** Waits for the first rows, so that the basis is fixed and errors are thrown by the call that made the query. */
-    Rows(Call<ReadResponse> call, ReadRequest.Builder request, boolean inTransaction, WarningCollector warnings) {
+    Rows(Call<ReadResponse> call, ReadRequest.Builder request, boolean inTransaction) {
         this.call = call;
         this.request = request;
-        this.warnings = warnings;
         if (inTransaction) fetchAll();
         else fetch();
         names = Decoder.names(header);
@@ -54,11 +52,6 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
     /** Returns the t at which the result is read. */
     public long t() {
         return header.getBasisT();
-    }
-
-    /** Returns the likely mistakes that the server has reported. Those that depend on the data arrive with the rows. */
-    public List<Warning> warnings() {
-        return warnings.found();
     }
 
     @Override
@@ -141,12 +134,7 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
     }
 
     private void accept(ReadResponse part) {
-        if (part.hasHeader()) {
-            header = part.getHeader();
-            warnings.add(header.getWarningDetailsList());
-        } else if (part.getChunk().getWarningsCount() > 0) {
-            warnings.add(part.getChunk().getWarningsList());
-        }
+        if (part.hasHeader()) header = part.getHeader();
     }
 
     private void load(Chunk chunk) {

@@ -25,7 +25,6 @@ import java.util.stream.Stream;
 public final class Subscription<S> implements Iterable<S>, AutoCloseable {
     final LiveCore core;
     final long id;
-    final WarningCollector warnings;
 
     private final annalsdb.internal.Subscription request;
     private final Map<String, String> sources;
@@ -43,12 +42,11 @@ public final class Subscription<S> implements Iterable<S>, AutoCloseable {
     private Listener<S> listener;
 
     Subscription(LiveCore core, annalsdb.internal.Subscription request, Map<String, String> sources,
-        LiveResult<S> result, WarningCollector warnings) {
+        LiveResult<S> result) {
         this.core = core;
         this.request = request;
         this.sources = sources;
         this.result = result;
-        this.warnings = warnings;
         id = request.getId();
         changed = core.newCondition();
     }
@@ -73,11 +71,6 @@ public final class Subscription<S> implements Iterable<S>, AutoCloseable {
     /** Returns the current result without differences, and leaves the next snapshot to its consumer. */
     public S latest() {
         return core.view(List.of(this)).get(this);
-    }
-
-    /** Returns the likely mistakes that the server has reported so far. */
-    public List<Warning> warnings() {
-        return warnings.found();
     }
 
     /** Returns an iterator that waits as {@link #next} does, and ends when the subscription is closed. */
