@@ -97,10 +97,10 @@ def test_pairs_are_lookup_refs_and_views_are_arguments(db):
     assert db.query(added, db.as_of(before)).one() == 3
 
 
-def test_rows_run_again_and_one_needs_exactly_one(db):
-    rows = db.query(NUMBERS)
-    assert rows.first() is None
+def test_one_needs_exactly_one_row(db):
+    assert db.query(NUMBERS).first() is None
     db.transact([{"p/n": 1}, {"p/n": 2}])
+    rows = db.query(NUMBERS)
     assert rows.all() == [(1,), (2,)]
     with pytest.raises(LookupError):
         rows.one()
@@ -193,9 +193,10 @@ def test_arrow_has_the_same_values_as_rows(annals_db):
     row = {"s": "é", "n": 2**60, "f": 1.5, "b": True, "d": Decimal("1.50"), "i": now, "u": uuid4(), "y": b"\xff"}
     annals_db.transact([attribute(f"p/{name}", type(value)) for name, value in row.items()])
     find = " ".join(f"?{name}" for name in row)
-    rows = annals_db.query(f"[:find {find} :with ?e :where {' '.join(f'[?e :p/{x} ?{x}]' for x in row)}]")
-    assert rows.to_arrow().shape == (0, len(row))
+    query = f"[:find {find} :with ?e :where {' '.join(f'[?e :p/{x} ?{x}]' for x in row)}]"
+    assert annals_db.query(query).to_arrow().shape == (0, len(row))
     annals_db.transact([{f"p/{name}": value for name, value in row.items()}] * 50 + [{"p/s": "only"}])
+    rows = annals_db.query(query)
     assert rows.to_arrow().to_pylist() == rows.dicts().all() == [row] * 50
     assert rows.to_pandas().shape == rows.to_polars().shape == (50, len(row))
     pulled = annals_db.query("[:find (pull ?e [:p/s :p/n]) :where [?e :p/s]]").to_arrow()

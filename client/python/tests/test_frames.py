@@ -91,13 +91,15 @@ def test_a_single_pull_has_a_column_for_each_key(annals_db):
     types = {"p/n": int, "p/id": UUID, "p/key": (str, int), "p/unused": str, "p/boss": "ref"}
     annals_db.declare([*(attribute(*each) for each in types.items()), attribute("p/tags", str, many=True)])
     pattern = "[:p/n [:p/id :as :id] :p/key (limit :p/tags 5) :p/unused ; a ] comment\n {:p/boss [:p/id]}]"
-    rows = annals_db.query(f"[:find (pull ?e {pattern}) :where [?e :p/n]]")
+    query = f"[:find (pull ?e {pattern}) :where [?e :p/n]]"
+    rows = annals_db.query(query)
     names = ["p/n", "id", "p/key", "p/tags", "p/unused", "p/boss"]
     assert list(rows.to_pandas()) == rows.to_polars().columns == names
     key = UUID(int=1)
     annals_db.transact(
         [{"db/id": "a", "p/n": 1, "p/id": key, "p/key": ("a", 1)}, {"p/n": 2, "p/boss": "a", "p/tags": ["x"]}]
     )
+    rows = annals_db.query(query)
     assert rows.to_pandas().sort_values("p/n").to_dict("list") == dict(
         zip(
             names,

@@ -259,7 +259,9 @@ def test_reads_of_tasks_form_one_chain(server):
 
 def test_no_read_escapes_the_check(server, db):
     tx, rows = db.run_transaction(lambda tx: (tx, tx.query("q")))
-    for late in (rows.all, tx.preview, lambda: write(tx), lambda: tx.history().pull("p", 1)):
+    assert (rows.all(), len(server.reads)) == ([(0,)], 1)
+    server.reads.clear()
+    for late in (lambda: tx.query("q"), tx.preview, lambda: write(tx), lambda: tx.history().pull("p", 1)):
         with pytest.raises(RuntimeError, match="has ended"):
             late()
     for mixed in (lambda tx: tx.query("q", db), lambda tx: db.query("q", tx)):

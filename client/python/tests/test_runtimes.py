@@ -116,8 +116,8 @@ def test_ended_streams_free_their_connection(annals_server, annals_db, monkeypat
 def test_results_beyond_the_limit_of_streams_are_fetched_in_chunks(annals_server, annals_db, monkeypatch):
     monkeypatch.setattr("annalsdb._pool._MAX_RESULT_STREAMS", 1)
     with annals_server.connect() as client:
-        rows = client.database(annals_db.name).query("[:find ?n :where [(range 50000) [?n ...]]]")
-        reads = [rows._read() for _ in range(2)]
+        source = client.database(annals_db.name)._source
+        reads = [source.query("[:find ?n :where [(range 50000) [?n ...]]]", [], None, None).whole() for _ in range(2)]
         for read in reads:
             read.method = _calls.READ  # As after a failover.
         results = [_sync._drive(client._pool, read) for read in reads]

@@ -60,9 +60,11 @@ def test_a_query_may_be_data(db):
 
 
 def test_an_empty_result_is_false_and_can_have_a_default(db):
-    total = db.query("[:find (sum ?n) . :where [_ :p/n ?n]]")
+    query = "[:find (sum ?n) . :where [_ :p/n ?n]]"
+    total = db.query(query)
     assert not total and total.one(default=7) == 7
     db.transact([{"p/n": 0}])
+    total = db.query(query)
     assert total and total.one(default=7) == 0
 
 

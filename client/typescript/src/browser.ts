@@ -10,13 +10,12 @@ import { LiveSession, type LiveOptions } from "./live/session.js";
 import { LiveStream } from "./live/stream.js";
 import { WebSocketCarrier, socketUrl, type WebSocketClass } from "./live/websocket.js";
 import type { Schema, Untyped } from "./schema.js";
-import { WarningPolicy, type WarningOptions } from "./warnings.js";
 
 export * from "./portable.js";
 export type { WebSocketClass };
 
 /** How to reach a database from a browser. */
-export interface BrowserOptions extends LiveOptions, WarningOptions {
+export interface BrowserOptions extends LiveOptions {
   /** The URL of a web listener, such as `https://db.example.com`. In a page, it can also be a path on the same origin. */
   url: string | URL;
   database: string;
@@ -41,6 +40,5 @@ export function connect<S extends Schema = Untyped>(options: BrowserOptions): Li
   const carrier = new WebSocketCarrier(socketUrl(options.url), options.WebSocket, credential, typeof token === "function");
   const bases = new SessionBases();
   const clientBasis: ClientBasis = { get: () => bases.get(database), advance: (basis) => bases.advance(database, basis) };
-  const warnings = new WarningPolicy(options);
-  return new LiveSession<S>(new LiveStream(carrier, { database, minIntervalMs, timeoutMs, clientBasis, warnings }));
+  return new LiveSession<S>(new LiveStream(carrier, { database, minIntervalMs, timeoutMs, clientBasis }));
 }

@@ -1,20 +1,19 @@
 /** Connecting, and the catalog of databases. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { identity, type Identity } from "./access.js";
-import { CommitClock } from "./commit-clock.js";
 import { Database } from "./database.js";
 import { AnnalsError, unknownOutcome } from "./errors.js";
 import { LATEST, SessionBases, checkReadLevel, type ReadLevel } from "./freshness.js";
 import { AccessService, type WhoAmIResponse } from "./generated/annals/v1/access_pb.js";
 import * as pb from "./generated/annals/v1/database_pb.js";
 import { UnknownIds } from "./outcomes.js";
+import { PendingReads } from "./pending-reads.js";
 import { Pool, run, type Call, type CallOptions } from "./pool.js";
 import { findProfile, type Profile } from "./profile.js";
 import type { Schema, Untyped } from "./schema.js";
-import { WarningPolicy, type WarningOptions } from "./warnings.js";
 
 /** How to connect. Options override `$ANNALS_ENDPOINTS` and the like, which override the profile file. */
-export interface ConnectOptions extends Partial<Profile>, WarningOptions {
+export interface ConnectOptions extends Partial<Profile> {
   /** The profile file. Defaults to `$ANNALS_PROFILE`, or else `./.annals/profile.toml`. */
   profile?: string;
   /** The default timeout of calls; 60 seconds if absent. */
@@ -47,7 +46,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     return carrier;
   };
   const pool = new Pool(findProfile(options), options.timeoutMs ?? 60_000, headers, options);
-  return new Client(pool, options.readLevel, new WarningPolicy(options));
+  return new Client(pool, options.readLevel);
 }
 
 /**
@@ -58,20 +57,19 @@ export class Client implements AsyncDisposable {
   readonly #pool: Pool;
   readonly #bases = new SessionBases();
   readonly #unknownIds = new UnknownIds();
-  readonly #commits = new CommitClock();
-  readonly #warnings: WarningPolicy;
+  readonly #pendingReads = new PendingReads();
   readonly #readLevel?: ReadLevel;
   /** The database that was last created or deleted. */
   #changed?: string;
 
   /** @internal */
-  constructor(pool: Pool, readLevel?: ReadLevel, warnings = new WarningPolicy()) {
-    [this.#pool, this.#readLevel, this.#warnings] = [pool, readLevel, warnings];
+  constructor(pool: Pool, readLevel?: ReadLevel) {
+    [this.#pool, this.#readLevel] = [pool, readLevel];
   }
 
   /** Returns a handle to a database, without checking that it exists. */
   database<S extends Schema = Untyped>(name: string): Database<S> {
-    const context = { bases: this.#bases, unknownIds: this.#unknownIds, warnings: this.#warnings, commits: this.#commits };
+    const context = { bases: this.#bases, unknownIds: this.#unknownIds, pendingReads: this.#pendingReads };
     return new Database<S>(this.#pool, context, { name }, { readLevel: this.#readLevel });
   }
 

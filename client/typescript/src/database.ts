@@ -18,6 +18,7 @@ import type { RowsSnapshot } from "./live/results/rows.js";
 import { LiveStream } from "./live/stream.js";
 import type { Subscription } from "./live/subscription.js";
 import { Committing, committing } from "./nesting.js";
+import { awaitReads } from "./pending-reads.js";
 import { windows } from "./pipeline.js";
 import { run, type Call } from "./pool.js";
 import type { Checked, Exact, Forms, Schema, Untyped } from "./schema.js";
@@ -137,8 +138,7 @@ export class Database<S extends Schema = Untyped> extends View {
       timeoutMs,
       clientBasis: this.#clientBasis(),
       unknownIds: this.context.unknownIds,
-      warnings: this.context.warnings,
-      startCommit: () => this.context.commits.start(this.name),
+      earlierReads: () => this.context.pendingReads.settled(),
     });
     const abort = () => stream.end(signal?.reason);
     const unregister = this.pool.onClose(() => stream.end());
@@ -189,12 +189,12 @@ export class Database<S extends Schema = Untyped> extends View {
     const [request, { unknownIds }] = [{ database: this.name, txId, data, answerBytes: MESSAGE_BYTES }, this.context];
     const requests = () => [{ ...request, resent: call.inDoubt }];
     const call: Call = this.call({ method: tx.TransactService.method.transact, requests, inDoubt: unknownIds.has(txId) });
-    const succeed = this.context.commits.start(this.name);
     try {
+      const reads = this.#earlierReads();
+      if (reads) await reads;
       const response = await run<tx.TransactResponse>(this.pool, call, this.options);
       call.inDoubt = true; // in case the report is unreadable
-      succeed();
-      return this.#committed(response, request);
+      return this.#committed(response);
     } catch (error) {
       const serializable = data.data?.case === "transaction";
       const hint = serializable ? "query the data to see whether it was committed before you run the function again" : undefined;
@@ -210,14 +210,14 @@ export class Database<S extends Schema = Untyped> extends View {
     };
     const method = tx.TransactService.method.transactStream;
     const [call, nested] = [this.call({ method, requests, source: () => pending[0], isLongLived: true }), new Committing()];
-    const succeed = this.context.commits.start(this.name);
     try {
+      const reads = this.#earlierReads();
+      if (reads) await reads;
       for await (const { committed } of this.pool.drive<tx.TransactStreamResponse>(call, this.options)) {
-        const transaction = pending.shift();
+        pending.shift();
         call.done = !pending.length;
         count++;
-        succeed();
-        yield nested.record(this.#committed(committed, transaction));
+        yield nested.record(this.#committed(committed));
       }
     } catch (failure) {
       const hint = `the first ${count} transactions are committed; read the log to see which others are`;
@@ -229,9 +229,14 @@ export class Database<S extends Schema = Untyped> extends View {
     }
   }
 
-  #committed(response: tx.TransactResponse | undefined, request: unknown): Report {
+  #earlierReads(): Promise<void> | undefined {
+    const reads = this.context.pendingReads.settled();
+    return reads && awaitReads(reads, this.options.timeoutMs ?? this.pool.timeoutMs, this.options.signal);
+  }
+
+  #committed(response: tx.TransactResponse | undefined): Report {
     if (response?.report) this.note(response.report.incarnation, response.report.t);
-    return report(response?.report, this.context.warnings.committed(response?.report?.warnings, request));
+    return report(response?.report);
   }
 }
 

@@ -8,7 +8,7 @@ export type ErrorKind =
   | "unavailable" | "interrupted" | "incorrect" | "forbidden" | "unsupported"
   | "not-found" | "conflict" | "fault" | "busy";
 
-/** The part of a request that caused an error or a warning. Lines and columns count from 1, and are 0 if the field is not text. */
+/** The part of a request that caused an error. Lines and columns count from 1, and are 0 if the field is not text. */
 export interface Position {
   /** For example `query`, `pattern` or `inputs[1]`. */
   field: string;
@@ -58,7 +58,7 @@ export class AnnalsError extends Error {
 }
 
 /** @internal */
-export function markedLine(at?: Position): string | undefined {
+function markedLine(at?: Position): string | undefined {
   if (!at?.line) return undefined;
   const { sourceLine, column, length } = at;
   const characters = [...sourceLine];
@@ -145,7 +145,7 @@ function text(bytes?: Uint8Array): string {
 }
 
 /** @internal */
-export function position({ field, line, column, startByte, endByte }: SourcePlace, request: unknown): Position {
+function position({ field, line, column, startByte, endByte }: SourcePlace, request: unknown): Position {
   // The server names the text of a transaction by its older field.
   const source = (field === "tx_data" ? ["data"] : (field.match(/\w+/g) ?? [])).reduce(child, request);
   const found = typeof source === "string" ? source : child(source, "edn");

@@ -19,4 +19,3 @@ export { raw } from "./raw.js";
 export { MAX_TIMER_MS, isMove, isTransient } from "./retry.js";
 export { asWritten } from "./rows.js";
 export { newTxId, report } from "./transactions.js";
-export { WarningPolicy } from "./warnings.js";

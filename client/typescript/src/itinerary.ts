@@ -22,11 +22,12 @@ export class Itinerary implements Failover {
     private readonly lease: { retire(now: number): void },
   ) {}
 
-  /** Returns the route of the next request. If `first` is set, a new call starts there. */
+  /** Returns the route of the next request. A new call starts at `first`, unless that has been removed. */
   enter(now: number, first?: Route): Route {
     if (this.#route && this.#state !== "left") return this.#route;
     if (this.#state === "new") this.routes.noteCall(now);
-    const route = (this.#state === "new" && first) || this.routes.choose(this.purpose, now, this.#tried);
+    const startsThere = this.#state === "new" && first !== undefined && this.routes.all.includes(first);
+    const route = startsThere ? first : this.routes.choose(this.purpose, now, this.#tried);
     route.calls++;
     if (this.purpose.isLongLived) route.streams++;
     else route.waiting++;

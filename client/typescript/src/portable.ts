@@ -15,4 +15,3 @@ export type { Datom, Report } from "./transactions.js";
 export { BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, kw } from "./values.js";
 export type { Entity, EntityMap, Input, InputObject, TxData, Value } from "./values.js";
 export { floats, vector } from "./vectors.js";
-export { AnnalsWarning, type WarningOptions } from "./warnings.js";

@@ -1,7 +1,6 @@
 /** Results that are fetched in chunks. */
 import { ResultShape, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import type { Value } from "./values.js";
-import type { AnnalsWarning } from "./warnings.js";
 
 /** Some rows of a result. */
 export interface Batch {
@@ -9,15 +8,14 @@ export interface Batch {
   rows: Value[][];
 }
 
-/** What a result shares with its other shapes. */
-interface Read {
-  /** Runs the read, and appends its warnings to the array. */
-  start(warnings: AnnalsWarning[]): AsyncIterable<Batch>;
-  /** Those of the latest run. */
-  warnings?: AnnalsWarning[];
-}
+/** Yields the batches of a read that has started. Every call yields the same rows, in new arrays. */
+type Read = () => AsyncIterable<Batch>;
 
-/** A result that is fetched in chunks as it is iterated. Each iteration runs the read again. */
+/**
+ * A result at the basis of its call. All but its first chunk is fetched as it is iterated, each time. The read starts at
+ * once, and its error is thrown where the rows are used. Until then, the client's commits wait for its response, so that it
+ * does not include them.
+ */
 export class Rows<T> implements AsyncIterable<T> {
   readonly #read: Read;
   readonly #shape: (batch: Batch) => unknown[];
@@ -27,18 +25,13 @@ export class Rows<T> implements AsyncIterable<T> {
     [this.#read, this.#shape] = [read, shape];
   }
 
-  /** The likely mistakes that the latest iteration has found. It is empty until the rows are read. */
-  get warnings(): AnnalsWarning[] {
-    return [...(this.#read.warnings ?? [])];
-  }
-
   async *[Symbol.asyncIterator](): AsyncGenerator<T> {
     for await (const rows of this.batches()) for (const row of rows) yield row;
   }
 
   /** Yields the rows in arrays, which is faster than one at a time. */
   async *batches(): AsyncGenerator<T[]> {
-    for await (const batch of this.#read.start((this.#read.warnings = []))) yield this.#shape(batch) as T[];
+    for await (const batch of this.#read()) yield this.#shape(batch) as T[];
   }
 
   /** Returns every row. */

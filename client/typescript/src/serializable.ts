@@ -7,7 +7,6 @@ import type { Checked, Schema, Untyped } from "./schema.js";
 import { uncommittedReport, type Report } from "./transactions.js";
 import type { TxData } from "./values.js";
 import { View, type Context } from "./view.js";
-import type { AnnalsWarning } from "./warnings.js";
 
 /**
  * One snapshot of a database, plus the writes made through this object. Reads run one at a time, and a failed read aborts
@@ -33,8 +32,7 @@ export class SerializableTransaction<S extends Schema = Untyped> extends View {
       const hint = "call tx.transact(...) first";
       throw new AnnalsError("incorrect", "INVALID_ARGUMENT", "the transaction has no writes to preview", { hint });
     }
-    const warnings: AnnalsWarning[] = [];
-    const { reports } = await this.unaryRead<SpeculateResponse>(QueryService.method.speculate, {}, undefined, warnings);
-    return uncommittedReport(reports.at(-1), warnings);
+    const { reports } = await this.unaryRead<SpeculateResponse>(QueryService.method.speculate, {});
+    return uncommittedReport(reports.at(-1));
   }
 }

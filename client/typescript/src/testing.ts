@@ -19,7 +19,7 @@ export interface DevServer extends AsyncDisposable {
   close(): Promise<void>;
 }
 
-/** The options of a server, and those of its client, such as `strictWarnings`. */
+/** The options of a server, and those of its client, such as `timeoutMs`. */
 export interface DevServerOptions extends ConnectOptions {
   /** Defaults to `$ANNALS`, or else `annals` on the `PATH`. */
   executable?: string;

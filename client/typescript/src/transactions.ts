@@ -4,7 +4,6 @@ import { AnnalsError } from "./errors.js";
 import { formatToken } from "./freshness.js";
 import type { TransactionReport } from "./generated/annals/v1/common_pb.js";
 import type { Keyword, Value } from "./values.js";
-import type { AnnalsWarning } from "./warnings.js";
 
 /** A fact: entity, attribute, value, transaction, and whether it was asserted or retracted. */
 export type Datom = [e: number | bigint, a: Keyword, v: Value, tx: number | bigint, added: boolean];
@@ -21,11 +20,9 @@ export interface Report {
   datoms: Datom[];
   /** Makes `atLeast` of any client read this transaction. Empty in the report of `speculate` or `preview`. */
   readToken: string;
-  /** Likely mistakes in the transaction. The library always sets it. */
-  warnings?: AnnalsWarning[];
 }
 
-export function report(message: TransactionReport | undefined, warnings: AnnalsWarning[]): Report {
+export function report(message: TransactionReport | undefined): Report {
   if (!message) throw new AnnalsError("fault", "INTERNAL", "the response has no report");
   return {
     t: Number(message.t),
@@ -34,13 +31,12 @@ export function report(message: TransactionReport | undefined, warnings: AnnalsW
     tempids: Object.fromEntries(message.tempids.map(({ name, entity }) => [name, decode.integer(entity)])),
     datoms: message.datoms ? (decode.rows(message.datoms) as Datom[]) : [],
     readToken: formatToken(message),
-    warnings,
   };
 }
 
 /** Returns a report without a read token, because the database may never reach its `t`. */
-export function uncommittedReport(message: TransactionReport | undefined, warnings: AnnalsWarning[]): Report {
-  return { ...report(message, warnings), readToken: "" };
+export function uncommittedReport(message: TransactionReport | undefined): Report {
+  return { ...report(message), readToken: "" };
 }
 
 /** Random bytes for 256 ids, because each call of the generator is slow. */

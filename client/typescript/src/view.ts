@@ -2,7 +2,6 @@
 import { create, type DescMethod, type MessageInitShape as Init } from "@bufbuild/protobuf";
 import type { Attempt, TransactionState } from "./attempt.js";
 import { MESSAGE_BYTES } from "./channel.js";
-import { LATE_READ, ignoresLateRead, namesDefaultSource, type CommitClock } from "./commit-clock.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError } from "./errors.js";
@@ -10,13 +9,14 @@ import { entityForm, isIdText } from "./forms.js";
 import { LATEST, basisOf, checkReadLevel, type ReadLevel, type SessionBases } from "./freshness.js";
 import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
+import type { Chunk } from "./generated/annals/v1/value_pb.js";
 import type { Basis } from "./live/basis.js";
 import type { UnknownIds } from "./outcomes.js";
+import type { PendingReads } from "./pending-reads.js";
 import { run, type Call, type CallOptions, type Pool } from "./pool.js";
 import { Rows, type Batch } from "./rows.js";
 import { uncommittedReport, type Datom, type Report } from "./transactions.js";
 import { Edn, kw, type Entity, type EntityMap, type Input, type Keyword, type TxData, type Value } from "./values.js";
-import type { AnnalsWarning, WarningPolicy } from "./warnings.js";
 
 /** A `t`, a transaction id or an instant. */
 export type Point = number | bigint | Date;
@@ -35,8 +35,7 @@ export interface ReadOptions extends CallOptions {
 export interface Context {
   bases: SessionBases;
   unknownIds: UnknownIds;
-  warnings: WarningPolicy;
-  commits: CommitClock;
+  pendingReads: PendingReads;
   /** The basis of a read token. It is untrusted, so it never enters `bases`. */
   token?: Basis;
   attempt?: Attempt;
@@ -47,9 +46,21 @@ type ReadBasis = Pick<ResultHeader, "incarnation" | "basisT">;
 type Fields = (transaction?: TransactionState) => object;
 type DatabaseValue = Omit<Init<typeof DatabaseValueSchema>, "$typeName">;
 
+/** A chunk that is not decoded yet, so that each iteration gets values of its own. */
+interface Part {
+  header: ResultHeader;
+  chunk: Chunk;
+}
+
+/** The start of a result. It holds no stream, so it can be dropped at any time. */
+interface Head {
+  parts: Part[];
+  /** Fetches the other parts, if there are any. */
+  rest?(): AsyncIterable<Part>;
+}
+
 const READS = q.QueryService.method;
 const STREAM_OPTIONS = { rowFormat: 3, chunkBytes: 256 << 10, answerBytes: MESSAGE_BYTES };
-const NO_TOKEN: Uint8Array = new Uint8Array();
 
 /** A read-only view of a database. It can also be an argument of a query, for a source such as `$old`. */
 export class View {
@@ -102,21 +113,19 @@ export class View {
     // With a fixed basis and clock, every read of the view sees the same entity ids.
     const readLevel = { level: { case: "exactlyT", value: basisT } } as const;
     const pinned = { ...database, incarnation, readLevel, seenIncarnation: undefined };
-    const report = uncommittedReport(reports.at(-1), this.context.warnings.collect([], reports.at(-1)?.warnings ?? [], request));
+    const report = uncommittedReport(reports.at(-1));
     return { view: new View(this.pool, this.context, pinned, this.options), report };
   }
 
   /**
-   * Returns the rows of a query. `args` are its `:in` inputs, except `$`. A row is an array, an object if the query has
-   * `:keys`, or a plain value for `[?x ...]` and `?x .`. The type `T` is not checked.
+   * Runs a query, and returns its rows. `args` are its `:in` inputs, except `$`. A row is an array, an object if the query
+   * has `:keys`, or a plain value for `[?x ...]` and `?x .`. The type `T` is not checked.
    */
   query<T = Value[]>(query: string, ...args: (Input | View)[]): Rows<T> {
     // The header describes the first database of the query, which may be one of the inputs.
     const own = !args.some((x) => x instanceof View || (x instanceof Edn && x.text.includes("#annals/db")));
     const inputs = this.#inputs(args);
-    const views = args.filter((x) => x instanceof View);
-    const sources = !views.length || namesDefaultSource(query) ? [this, ...views] : views;
-    return this.#rows("query", (transaction) => ({ query, inputs: inputs(transaction) }), own, sources);
+    return this.#rows("query", (transaction) => ({ query, inputs: inputs(transaction) }), own);
   }
 
   /** Returns the plan of a query. */
@@ -161,7 +170,7 @@ export class View {
   /** Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first. */
   log(start?: Point, end?: Point): Rows<LogEntry> {
     const [first, last] = [start, end].map((point) => (point === undefined ? point : encode.timePoint(point)));
-    return this.#rows("log", () => ({ start: first, end: last }), true, last ? [] : [this]);
+    return this.#rows("log", () => ({ start: first, end: last }));
   }
 
   /** @internal Advances the session basis. */
@@ -194,14 +203,12 @@ export class View {
     method: DescMethod,
     fields: object,
     text?: string,
-    warnings: AnnalsWarning[] = [],
   ): Promise<R> {
     const send = async (transaction?: TransactionState) => {
       const [database, startedAt] = [this.#current(transaction), performance.now()];
       const response = await this.unary<R>(method, { database, answerBytes: MESSAGE_BYTES, ...fields }, text);
       if (method === READS.speculate) this.note(response.incarnation, response.basisT);
       else this.#noteRead(response, database, startedAt);
-      this.context.warnings.collect(warnings, warningsOf(response), fields);
       return response;
     };
     return this.context.attempt ? this.context.attempt.read(send) : send();
@@ -250,82 +257,75 @@ export class View {
     return values.map(decode.value) as (T | null)[];
   }
 
-  /** A later commit can change the result if it changes one of `sources`. */
-  #rows<T>(kind: "query" | "datoms" | "log", fields: Fields, own = true, sources: View[] = [this]): Rows<T> {
-    const { attempt, commits } = this.context;
-    if (attempt) return this.#rowsInTransaction(attempt, kind, fields);
-    let calledAt = commits.now;
-    const isChanged = (view: View) => !view.#value.speculated && !view.#value.view?.asOf && commits.hasCommitted(view.name, calledAt);
-    const start = (warnings: AnnalsWarning[]) => {
-      const request: { query?: string } = fields();
-      const text = request.query ?? kind;
-      const isLate = commits.now > calledAt && sources.some(isChanged) && !ignoresLateRead(text);
-      if (isLate) this.context.warnings.advise(warnings, LATE_READ, text);
-      calledAt = Infinity; // A caller that reads the rows again wants newer ones.
-      return this.#read(kind, request, own, warnings);
-    };
-    return new Rows({ start });
-  }
-
-  #rowsInTransaction<T>(attempt: Attempt, kind: string, fields: Fields): Rows<T> {
-    const { writeCount } = attempt;
-    const read = (warnings: AnnalsWarning[]) => attempt.read((state) => this.#readToEnd(kind, fields(state), state, warnings), writeCount);
-    return new Rows({
-      async *start(warnings) {
-        yield* (await read(warnings)).batches;
-      },
+  #rows<T>(kind: "query" | "datoms" | "log", fields: Fields, own = true): Rows<T> {
+    const { attempt, pendingReads } = this.context;
+    const head = pendingReads.add(attempt ? this.#readInTransaction(attempt, kind, fields) : this.#readHead(kind, fields(), own));
+    return new Rows(async function* () {
+      const { parts, rest } = await head();
+      for (const part of parts) yield decoded(part);
+      if (rest) for await (const part of rest()) yield decoded(part);
     });
   }
 
+  async #readInTransaction(attempt: Attempt, kind: string, fields: Fields): Promise<Head> {
+    return attempt.read((state) => this.#readToEnd(kind, fields(state), state));
+  }
+
   /** The token of a transaction covers a read only from its trailer on, so no row is given out before that. */
-  async #readToEnd(kind: string, fields: object, transaction: TransactionState, warnings: AnnalsWarning[]) {
+  async #readToEnd(kind: string, fields: object, transaction: TransactionState) {
     const value = { ...fields, database: this.#current(transaction), options: STREAM_OPTIONS };
     const requests = () => [{ request: { case: kind, value } }];
     const call = this.call({ method: READS.read, requests, source: () => value, restarts: true });
     let header: ResultHeader | undefined;
-    let batches: Batch[] = [];
+    let parts: Part[] = [];
     const startedAt = performance.now();
     for await (const { message } of this.pool.drive<q.ReadResponse>(call, this.options)) {
-      if (message.case === "header") this.context.warnings.collect(warnings, message.value.warningDetails, value);
-      if (message.case === "chunk") this.context.warnings.collect(warnings, message.value.warnings, value);
-      if (message.case === "header") [header, batches] = [message.value, []];
-      if (message.case === "chunk" && header) batches.push({ header, rows: decode.rows(message.value) });
+      if (message.case === "header") [header, parts] = [message.value, []];
+      if (message.case === "chunk" && header) parts.push({ header, chunk: message.value });
       if (message.case !== "trailer") continue;
       if (header) this.#noteRead(header, value.database, startedAt);
-      return { batches, transactionToken: message.value.transactionToken };
+      return { parts, transactionToken: message.value.transactionToken };
     }
     throw new Error("a result ended without a trailer");
   }
 
-  /**
-   * Chunks are fetched by unary calls, which are the fastest way to get a small result; the server keeps the query
-   * running between them. A second header means that it had to start the query again, because of a failover or a load
-   * balancer that spreads calls. The rest is then read as a stream, which stays with one server.
-   */
-  async *#read(kind: string, fields: { query?: string }, own: boolean, warnings: AnnalsWarning[]): AsyncGenerator<Batch> {
-    const options = { resumeToken: NO_TOKEN, ...STREAM_OPTIONS };
-    const value = { database: this.#current(), options, ...fields };
+  /** Fetches the first chunk. Its resume token fixes the basis of every database, so the rest has the same rows each time. */
+  async #readHead(kind: string, fields: { query?: string }, own: boolean): Promise<Head> {
+    const value = { database: this.#current(), options: STREAM_OPTIONS, ...fields };
     const startedAt = performance.now();
     const requests = () => [{ request: { case: kind, value } }];
-    const call = this.call({ method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value, text: fields.query });
-    let header: ResultHeader | undefined;
+    const call = this.call({ method: READS.readChunk, requests, source: () => value, text: fields.query });
+    const { header, chunk, trailer } = await run<q.ReadChunkResponse>(this.pool, call, this.options);
+    if (!header) throw new AnnalsError("fault", "INTERNAL", "the result has no header");
+    if (own) this.#noteRead(header, value.database, startedAt);
+    const parts = chunk ? [{ header, chunk }] : [];
+    if (trailer) return { parts };
+    if (!chunk) throw new AnnalsError("fault", "INTERNAL", "the result has neither a chunk nor a trailer");
+    return { parts, rest: () => this.#readRest(kind, value, { header, chunk }, call.route) };
+  }
+
+  /**
+   * Chunks are fetched by unary calls, which are the fastest way to get a small result; the server keeps the query
+   * running between them. A second header means that it had to start the query again, because of a failover, a load
+   * balancer that spreads calls, or another iteration. The rest is then read as a stream, which stays with one server.
+   */
+  async *#readRest(kind: string, request: object, { header, chunk }: Part, route: Call["route"]): AsyncGenerator<Part> {
+    const options = { resumeToken: chunk.resumeToken, ...STREAM_OPTIONS };
+    const value = { ...request, options };
+    const requests = () => [{ request: { case: kind, value } }];
+    const call = this.call({ method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value, route });
     for await (const response of this.pool.drive<q.ReadChunkResponse | q.ReadResponse>(call, this.options)) {
       const parts: Partial<q.ReadChunkResponse> =
         "message" in response ? { [`${response.message.case}`]: response.message.value } : response;
-      if (parts.header && header) call.method = READS.read;
-      else if (parts.header && own) this.#noteRead(parts.header, value.database, startedAt);
-      if (parts.header) this.context.warnings.collect(warnings, parts.header.warningDetails, value);
-      header ??= parts.header;
+      if (parts.header) call.method = READS.read;
       call.done = parts.trailer !== undefined;
-      if (!parts.chunk || !header) continue;
-      this.context.warnings.collect(warnings, parts.chunk.warnings, value);
+      if (!parts.chunk) continue;
       options.resumeToken = parts.chunk.resumeToken;
-      yield { header, rows: decode.rows(parts.chunk) };
+      yield { header, chunk: parts.chunk };
     }
   }
 }
 
-function warningsOf(response: q.PullResponse | q.EntityResponse | q.SpeculateResponse): q.PullResponse["warnings"] {
-  if ("reports" in response) return response.reports.at(-1)?.warnings ?? [];
-  return "warnings" in response ? response.warnings : [];
+function decoded({ header, chunk }: Part): Batch {
+  return { header, rows: decode.rows(chunk) };
 }

@@ -33,7 +33,7 @@ for (const [carrier, open] of Object.entries(SESSIONS)) {
     const session = open(db);
     t.after(() => session.close());
     const queries = [NUMBERS, "[:find (count ?e) . :where [?e :p/n]]", "[:find ?n :keys n :where [_ :p/n ?n]]"];
-    queries.push("[:find [?n ?e] :where [?e :p/n ?n]]", "[:find (pull ?e [*]) :where [?e :p/n]]");
+    queries.push("[:find [?n ?e] :where [?e :p/n ?n] :order-by ?n :limit 1]", "[:find (pull ?e [*]) :where [?e :p/n]]");
     const subscriptions = queries.map((query) => session.subscribe(query));
     for (const n of [2, 1, 2n ** 60n + 1n]) {
       await session.transact([{ "p/n": n, "p/text": "\ufeffé😀" }]);

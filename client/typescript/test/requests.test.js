@@ -9,7 +9,7 @@ const token = (t) => `${"ab".repeat(16)}.${t}`;
 const conflict = () => new AnnalsError("conflict", "TX_CONFLICT", "changed");
 const pulled = (...bytes) => [{ incarnation, basisT: 9n, values: [], transactionToken: Uint8Array.from(bytes) }];
 const COMMITTED = [{ report: { incarnation, t: 5n, tx: 5n, instantMs: 0n, tempids: [] } }];
-const part = (kind, value) => ({ message: { case: kind, value: { warnings: [], warningDetails: [], ...value } } });
+const part = (kind, value) => ({ message: { case: kind, value } });
 const ROW = [
   part("header", { incarnation, basisT: 9n }),
   part("chunk", { rowCount: 1, columns: [{ kind: { case: "longs", value: { values: [1n] } } }] }),
@@ -31,7 +31,7 @@ function scripted(steps, readLevel) {
 }
 
 test("reads chain their tokens, see the writes before their call, and precede the commit", async () => {
-  const { db, sent } = scripted([pulled(1), [...ROW, trailer(2)], pulled(3), COMMITTED]);
+  const { db, sent } = scripted([[...ROW, trailer(1)], pulled(2), pulled(3), COMMITTED]);
   const { report } = await db.runTransaction((tx) => {
     const early = tx.query("q", tx.history());
     write(tx);
@@ -40,8 +40,8 @@ test("reads chain their tokens, see the writes before their call, and precede th
     return tx;
   });
   const states = sent.map(({ database, data }) => database.transaction ?? data.data.value);
-  assert.deepEqual(states.map(({ token, writes }) => [token[0], writes.length]), [[undefined, 1], [1, 0], [2, 1], [3, 2]]);
-  assert.deepEqual(sent[1].inputs[0].input.value.transaction, states[1]);
+  assert.deepEqual(states.map(({ token, writes }) => [token[0], writes.length]), [[undefined, 0], [1, 1], [2, 1], [3, 2]]);
+  assert.deepEqual(sent[0].inputs[0].input.value.transaction, states[0]);
   assert.deepEqual([report.readToken, db.readToken], [token(5), token(9)]);
 });
 
@@ -115,7 +115,7 @@ test("a call with one of the latest 1,024 ids whose outcome is unknown is resent
 });
 
 test("no read escapes its transaction", async () => {
-  const { db } = scripted([]);
+  const { db, sent } = scripted([[...ROW, trailer(1)]]);
   const [tx, rows] = await db.runTransaction(async (tx) => {
     assert.throws(() => tx.query("q", db), /cannot combine/);
     assert.throws(() => db.query("q", tx), /cannot combine/);
@@ -124,7 +124,8 @@ test("no read escapes its transaction", async () => {
     return [tx, tx.query("q")];
   });
   assert.throws(() => write(tx), /has ended/);
-  await assert.rejects(rows.all(), /has ended/);
+  assert.deepEqual([await rows.all(), sent.length], [[[1]], 1]);
+  await assert.rejects(tx.query("q").all(), /has ended/);
   await assert.rejects(tx.history().entity(1), /has ended/);
 });
 

@@ -33,10 +33,9 @@ from annalsdb._snapshots import Fact, ScopeSnapshot, Snapshot
 from annalsdb._sync import Client, Database, Rows, Tx, View, connect
 from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri, kw
 from annalsdb._vectors import floats, vector
-from annalsdb._warnings import AnnalsWarning
 
 __all__ = [
-    "AnnalsError", "AnnalsWarning", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows",
+    "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows",
     "AsyncSubscription", "AsyncTx", "AsyncView", "BigInt", "Busy", "Char", "Client", "Conflict", "ConnectionState",
     "Database", "Datom", "Edn", "Entity", "Entries", "Fact", "Fault", "Forbidden", "Grant", "Identity", "Incorrect",
     "Interrupted", "Keyword", "LiveSession", "LogEntry", "NotFound", "Position", "ReadLevel", "Report", "Rows",

@@ -16,6 +16,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import aclosing
+from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Generic, cast
 from uuid import UUID
@@ -31,17 +32,16 @@ from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
 from annalsdb._multiplex import END_TIMEOUT_S
 from annalsdb._nesting import committing
+from annalsdb._pending_reads import PendingRead
 from annalsdb._pool import Attempts, Pool, record_statuses
 from annalsdb._profile import FilePath
-from annalsdb._reader import Reader
 from annalsdb._requests import Handle, Index, Point, Source
-from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._results import Batch, Datom, LogEntry, Report, Shape
 from annalsdb._schema import F, Forms, Schema
 from annalsdb._serializable import Buffered, Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, Query, TxData
-from annalsdb._warnings import AnnalsWarning, WarningHandler, WarningPolicy
 
 if TYPE_CHECKING:
     import pandas
@@ -68,18 +68,14 @@ def connect_async(
     read_level: ReadLevel = "session",
     multiplex: bool = True,
     route_by_database: bool = False,
-    strict_warnings: bool = False,
-    ignore_warnings: Iterable[str] = (),
-    on_warning: WarningHandler | None = None,
 ) -> AsyncClient:
     """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call.
 
     A function that is passed as `access_key` may be asynchronous. If it is not, it must not block.
     """
     found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
-    warnings = WarningPolicy(strict_warnings, ignore_warnings, on_warning)
     pool = Pool(found, timeout, grpc.aio.secure_channel, asyncio.get_running_loop, multiplex, route_by_database)
-    return AsyncClient(pool, read_level, warnings)
+    return AsyncClient(pool, read_level)
 
 
 class AsyncClient:
@@ -89,9 +85,8 @@ class AsyncClient:
     written or read before.
     """
 
-    def __init__(self, pool: Pool, read_level: ReadLevel = "session", warnings: WarningPolicy | None = None) -> None:
+    def __init__(self, pool: Pool, read_level: ReadLevel = "session") -> None:
         self._pool, self._seen, self._read_level = pool, Seen(), checked_level(read_level)
-        self._warnings = warnings or WarningPolicy()
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -102,6 +97,7 @@ class AsyncClient:
     async def close(self) -> None:
         """Closes the connections and live sessions, and cancels the calls in flight."""
         tasks, calls = self._pool.stream_tasks(), self._pool.open_calls()
+        await self._pool.pending_reads.cancel()
         for channel in self._pool.close():
             await channel.close()
         if tasks:
@@ -111,7 +107,7 @@ class AsyncClient:
 
     def database(self, name: str) -> AsyncDatabase:
         """Returns a handle to a database, without checking that it exists."""
-        return AsyncDatabase(self._pool, Source(name, self._seen, level=self._read_level, warnings=self._warnings))
+        return AsyncDatabase(self._pool, Source(name, self._seen, level=self._read_level))
 
     async def create_database(
         self, name: str, *, exist_ok: bool = False, schema_on_read: bool = False, keep_history: bool = True
@@ -157,11 +153,11 @@ class AsyncView(Handle):
         return AsyncView(self._pool, source), report
 
     def query(self, query: Query, *args: Any, limit: int | None = None, timeout: float | None = None) -> AsyncRows[Any]:
-        """Returns the rows of a query. `args` are its `:in` inputs, except `$`.
+        """Runs a query, and returns its rows. `args` are its `:in` inputs, except `$`.
 
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
-        return AsyncRows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
+        return AsyncRows(_Result(self._pool, self._source.query(query, args, limit, timeout)), _results.as_written)
 
     def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> AsyncSubscription[Snapshot]:
         """Subscribes to a query, on a live session of its own that ends with the subscription."""
@@ -193,9 +189,8 @@ class AsyncView(Handle):
         self, index: Index, *components: Any, limit: int | None = None, timeout: float | None = None
     ) -> AsyncRows[Datom]:
         """Returns the datoms of an index that start with `components`, in index order."""
-        return AsyncRows(
-            self._pool, self._source.datoms(index, components, limit, timeout), _results.named(Datom._make)
-        )
+        read = self._source.datoms(index, components, limit, timeout)
+        return AsyncRows(_Result(self._pool, read), _results.named(Datom._make))
 
     def index_range(
         self,
@@ -208,13 +203,13 @@ class AsyncView(Handle):
     ) -> AsyncRows[Datom]:
         """Returns the datoms of an indexed attribute with `start <= value < end`, in order. `None` is unbounded."""
         read = self._source.index_range(attribute, start, end, limit, timeout)
-        return AsyncRows(self._pool, read, _results.named(Datom._make))
+        return AsyncRows(_Result(self._pool, read), _results.named(Datom._make))
 
     def log(
         self, start: Point | None = None, end: Point | None = None, *, timeout: float | None = None
     ) -> AsyncRows[LogEntry]:
         """Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first."""
-        return AsyncRows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
+        return AsyncRows(_Result(self._pool, self._source.log(start, end, timeout)), _results.named(LogEntry._make))
 
     def _view(self, source: Source) -> AsyncView:
         return (_AsyncTxView if source.tx else AsyncView)(self._pool, source)
@@ -307,6 +302,7 @@ class AsyncDatabase(AsyncView, Generic[F]):  # noqa: UP046 (F is covariant)
 
         async def commit_window() -> None:
             with committing() as record, pipeline.cancellable():
+                await _await_reads(self._pool, pipeline)
                 async with aclosing(_drive(self._pool, pipeline)) as window:
                     async for report in window:
                         if isawaitable(delivered := deliver(record(report))):
@@ -378,24 +374,23 @@ class AsyncTx(_AsyncTxView, Generic[F]):  # noqa: UP046 (F is covariant)
 
 
 class AsyncRows[T]:
-    """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
+    """A result at the basis of its call. All but its first chunk is fetched as it is iterated, each time.
 
-    def __init__(self, pool: Pool, read: Reader, shape: Shape[T]) -> None:
-        self._pool, self._read, self._shape = pool, read, shape
+    The read starts at once, and its error is raised where the rows are used. Until then, the client's commits wait for
+    its response, so that it does not include them.
+    """
+
+    def __init__(self, result: _Result, shape: Shape[T]) -> None:
+        self._result, self._shape = result, shape
 
     async def __aiter__(self) -> AsyncIterator[T]:
-        async with aclosing(_drive(self._pool, self._read())) as batches:
+        async with aclosing(self._result.batches()) as batches:
             async for batch in batches:
                 for row in self._shape(batch):
                     yield row
 
     def __bool__(self) -> bool:
-        raise TypeError("the read has not run yet; test `await rows.all()` instead")
-
-    @property
-    def warnings(self) -> list[AnnalsWarning]:
-        """The likely mistakes that the latest iteration has found. It is empty until the rows are read."""
-        return list(self._read.warnings)
+        raise TypeError("the rows may not have arrived yet; test `await rows.all()` instead")
 
     async def all(self) -> list[T]:
         """Returns every row."""
@@ -411,11 +406,11 @@ class AsyncRows[T]:
 
     def tuples(self) -> AsyncRows[tuple[Any, ...]]:
         """Returns the rows as tuples, whatever the shape of the query."""
-        return AsyncRows(self._pool, self._read, _results.tuples)
+        return AsyncRows(self._result, _results.tuples)
 
     def dicts(self) -> AsyncRows[dict[str, Any]]:
         """Returns the rows as dictionaries, keyed by `:keys` or by the variables of `:find` without their `?`."""
-        return AsyncRows(self._pool, self._read, _results.dicts)
+        return AsyncRows(self._result, _results.dicts)
 
     def into[U](self, factory: Callable[..., U]) -> AsyncRows[U]:
         """Returns the rows as instances of a class, such as a dataclass or a Pydantic model.
@@ -423,29 +418,29 @@ class AsyncRows[T]:
         A column, or a key of the only pull, fills the field with its name, ignoring namespace, case and punctuation.
         Nested maps fill the classes in the annotations. A pull that finds nothing gives `None`.
         """
-        return AsyncRows(self._pool, self._read, _results.objects(factory))
+        return AsyncRows(self._result, _results.objects(factory))
 
     async def to_arrow(self) -> pyarrow.Table:
         """Returns the result as an Arrow table. Needs the extra `arrow`."""
         from annalsdb import _arrow
 
-        return _arrow.table(await _collect(self._pool, self._read().whole()))
+        return _arrow.table(await self._result.collect())
 
     async def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `pandas`."""
         from annalsdb import _arrow, _pandas
 
-        return _pandas.frame(_arrow.frame_columns(await _collect(self._pool, self._read().whole())))
+        return _pandas.frame(_arrow.frame_columns(await self._result.collect()))
 
     async def to_polars(self) -> polars.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `polars`."""
         from annalsdb import _arrow, _polars
 
-        return _polars.frame(_arrow.frame_columns(await _collect(self._pool, self._read().whole())))
+        return _polars.frame(_arrow.frame_columns(await self._result.collect()))
 
     async def _take(self, count: int | None) -> list[T]:
         rows: list[T] = []
-        async with aclosing(_drive(self._pool, self._read())) as batches:
+        async with aclosing(self._result.batches()) as batches:
             async for batch in batches:
                 rows += self._shape(batch)
                 if count and len(rows) >= count:
@@ -453,9 +448,34 @@ class AsyncRows[T]:
         return rows
 
 
+class _Result:
+    """A read that has started. It holds the first chunk and no stream, so it can be dropped at any time."""
+
+    def __init__(self, pool: Pool, call: Call[Batch]) -> None:
+        self._pool, self._call = pool, call
+        self._first = PendingRead(partial(_collect, pool, call), pool.pending_reads)
+
+    async def batches(self) -> AsyncGenerator[Batch]:
+        for batch in await self._first.result():
+            yield batch
+        if rest := self._call.rest():
+            async with aclosing(_results_of(self._pool, rest)) as batches:
+                async for batch in batches:
+                    yield batch
+
+    async def collect(self) -> list[Batch]:
+        return [batch async for batch in self.batches()]
+
+
 async def _commit(pool: Pool, call: Call[Report]) -> Report:
     with committing() as record, call.cancellable():
+        await _await_reads(pool, call)
         return record(await _run(pool, call))
+
+
+async def _await_reads(pool: Pool, commit: Call[Report]) -> None:
+    if error := await pool.pending_reads.wait(pool.timeout if commit.timeout is None else commit.timeout):
+        raise commit.final(error)
 
 
 async def _drain_cancellations(calls: int) -> None:

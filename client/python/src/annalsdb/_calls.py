@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from copy import deepcopy
 from typing import Any, NamedTuple
 from uuid import UUID
 
@@ -19,13 +20,13 @@ from annalsdb._outcomes import UnknownIds, is_final, unknown_outcome
 from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
 from annalsdb._proto.common_pb2 import ResultHeader, TransactionReport
 from annalsdb._results import Batch, Report
+from annalsdb._routes import Route
 from annalsdb._values import TxData
-from annalsdb._warnings import WarningCollector
 
 Note = Callable[[bytes, int], None]
 """Records an incarnation and a `t` that the client has seen."""
-Committed = Callable[[TransactionReport, Any], Report]
-"""Records and decodes the report of a commit, given the message that has carried the transaction."""
+Committed = Callable[[TransactionReport], Report]
+"""Records and decodes the report of a commit."""
 
 MESSAGE_BYTES = 64 << 20
 _WINDOW_TRANSACTIONS, _WINDOW_BYTES = 1024, 8 << 20
@@ -86,6 +87,10 @@ class Call[T](ABC):
     """Records the bases that the errors of this call report."""
     database: str | None = None
     """The database of a read, which may decide its route."""
+    first_route: Route | None = None
+    """The route of the first attempt, if it matters."""
+    latest_route: Route | None = None
+    """The route of the latest response."""
     text: str | None = None
     """The query or pattern of a read. If its latest run was short, the first attempt may be multiplexed."""
 
@@ -100,6 +105,10 @@ class Call[T](ABC):
     def whole(self) -> Call[T]:
         """Returns this call for a caller that reads all of its results at once."""
         return self
+
+    def rest(self) -> Call[T] | None:
+        """Returns a new call for the results after those of this one, which is `done`. `None` if there are no more."""
+        return None
 
     def source(self) -> Any:
         """Returns the message that the position of an error refers to."""
@@ -243,7 +252,7 @@ class Transact(Commits):
 
     def accept(self, response: Any) -> list[Report]:
         self.done = True
-        return [self._finish(response.report, self._request)]
+        return [self._finish(response.report)]
 
     def pending_tx_id(self) -> bytes:
         return self._request.tx_id
@@ -255,21 +264,33 @@ class Transact(Commits):
 class Read(Call[Batch]):
     """A result of any size, resumed after its last chunk whenever an attempt fails.
 
+    It ends after the first chunk. Its resume token fixes the basis of every database, so each `rest` has the same rows.
+
     Chunks are fetched by unary calls, which are the fastest way to get a small result; the server keeps the query
     running between them. A second header means that it had to start the query again, because of a failover or a load
     balancer that spreads calls. The rest is then read as a stream, which stays with one server.
     """
 
-    def __init__(self, request: Any, inner: Any, timeout: float | None, note: Note, warnings: WarningCollector) -> None:
-        """`request` is a ReadChunkRequest, whose encoding is also a ReadRequest, and `inner` is its one field."""
+    def __init__(self, request: Any, timeout: float | None, note: Note) -> None:
+        """`request` is a ReadChunkRequest, whose encoding is also a ReadRequest."""
         self.method, self.timeout = READ_CHUNK, timeout
-        self._request, self._inner, self._note, self._warnings = request, inner, note, warnings
+        self._request, self._note = request, note
+        self._inner = getattr(request, request.WhichOneof("request"))
         self._header: ResultHeader | None = None
+        self._reads_to_end = self._is_complete = False
 
     def whole(self) -> Read:
-        """Streams from the start, which is the fastest way to get a large result. The caller must read it all."""
-        self.method = READ_WHOLE
+        """Reads all chunks, as a stream. The caller must read it to its end."""
+        self.method, self._reads_to_end = READ_WHOLE, True
         return self
+
+    def rest(self) -> Read | None:
+        if self._is_complete:
+            return None
+        rest = Read(deepcopy(self._request), self.timeout, self._note)
+        rest.note, rest.database, rest.first_route = self.note, self.database, self.latest_route
+        rest._header, rest._reads_to_end = self._header, True
+        return rest
 
     def request(self) -> Any:
         return self._request
@@ -281,13 +302,11 @@ class Read(Call[Batch]):
         if self._header is None:
             self._header = response.header
             self._note(response.header.incarnation, response.header.basis_t)
-            self._warnings.add(response.header.warning_details)
         elif response.HasField("header") and self.method is READ_CHUNK:
             self.method = READ
-        self.done = response.HasField("trailer")
+        self.done = self._is_complete = response.HasField("trailer")
         if response.HasField("chunk"):
-            if response.chunk.warnings:
-                self._warnings.add(response.chunk.warnings)
+            self.done |= not self._reads_to_end
             self._inner.options.resume_token = response.chunk.resume_token
         elif not self.done:
             return []
@@ -332,10 +351,10 @@ class Pipeline(Commits):
         return self._pending[0].transaction
 
     def accept(self, response: Any) -> list[Report]:
-        message = self._pending.popleft()
+        self._pending.popleft()
         self._committed += 1
         self.done = not self._pending
-        return [self._finish(response.committed.report, message.transaction)]
+        return [self._finish(response.committed.report)]
 
     def final(self, error: AnnalsError) -> AnnalsError:
         error = super().final(error)

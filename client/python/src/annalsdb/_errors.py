@@ -15,7 +15,7 @@ from annalsdb._proto.status_pb2 import ErrorInfo, Status
 
 @dataclass(frozen=True)
 class Position:
-    """The part of a request that caused an error or a warning."""
+    """The part of a request that caused an error."""
 
     field: str
     """For example `query`, `pattern` or `inputs[1]`."""
@@ -66,7 +66,7 @@ class AnnalsError(Exception):
 
     def where(self) -> str | None:
         """Returns the source line that caused the error with `^^^` under the position, if the cause is in a text."""
-        return marked_line(self.position)
+        return _marked_line(self.position)
 
 
 class Unavailable(AnnalsError):
@@ -195,7 +195,7 @@ def from_status(encoded: bytes, request: Any) -> AnnalsError | None:
             facts = {key: value for key, value in info.metadata.items() if key != "span"}
             kind, hint = _KINDS.get(facts.pop("anomaly", ""), Fault), facts.pop("hint", None)
             place = ErrorDetail.FromString(details.get("annals.v1.ErrorDetail", b"")).place
-            position = position_of(place, request)
+            position = _position_of(place, request)
             return kind(info.reason, status.message, hint and _HINTS.get(hint, hint), facts, position)
     return None
 
@@ -218,7 +218,7 @@ def _status_of(failure: Any) -> bytes:
     return next((value for key, value in failure.trailing_metadata() or () if key == "grpc-status-details-bin"), b"")
 
 
-def marked_line(at: Position | None) -> str | None:
+def _marked_line(at: Position | None) -> str | None:
     """Returns the source line of a position with `^^^` under it, if it is in a text."""
     if at is None or not at.line:
         return None
@@ -226,7 +226,7 @@ def marked_line(at: Position | None) -> str | None:
     return f"{at.source_line}\n{indent}{'^' * max(1, min(at.length, len(at.source_line) - len(indent)))}"
 
 
-def position_of(place: SourcePlace, request: Any) -> Position | None:
+def _position_of(place: SourcePlace, request: Any) -> Position | None:
     """Locates a place in the message that it refers to."""
     text = _text_of(request, place.field) if place.line else None
     if text is None:

@@ -22,7 +22,6 @@ from annalsdb._schema import F, Forms
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, Query, TxData
-from annalsdb._warnings import AnnalsWarning
 
 # A session takes three threads, and gRPC wakes one of them ten times per second. A thousand stall the interpreter.
 _MAX_UNSHARED_SESSIONS = 32
@@ -140,11 +139,6 @@ class Subscription[T]:
         finally:
             self.close()
 
-    @property
-    def warnings(self) -> list[AnnalsWarning]:
-        """The likely mistakes that the server has reported so far."""
-        return list(self._entry.warnings.found)
-
     def next(self, timeout: float | None = None) -> T:
         """Returns the first snapshot, or waits until the result differs from the previous one.
 
@@ -221,7 +215,7 @@ def subscribe(
         # A subscription that joins a stream can only wait for the session basis.
         if source.floors or not source.seen.satisfies(source.name, source.level):
             catch_up()
-        source = Source(source.name, source.seen, source.view, warnings=source.warnings)
+        source = Source(source.name, source.seen, source.view)
         key = (source, source.newest()[0], min_interval)
         for session in list(pool.sessions):
             if session.share_key == key:

@@ -19,7 +19,6 @@ from annalsdb._schema import F, Forms
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, Query, TxData
-from annalsdb._warnings import AnnalsWarning
 
 
 class AsyncLiveSession(Generic[F]):  # noqa: UP046 (F is covariant)
@@ -30,6 +29,8 @@ class AsyncLiveSession(Generic[F]):  # noqa: UP046 (F is covariant)
 
     def __init__(self, pool: Pool, session: Session) -> None:
         self._pool, self._session = pool, session
+        self._turn = asyncio.Lock()
+        """Keeps transactions in order while they wait for earlier reads."""
         self._task = asyncio.get_running_loop().create_task(self._run(), name="annals-live")
         self._task.add_done_callback(self._finish)
         session.start_stream, session.on_close = self._start_stream, self._task.cancel
@@ -80,10 +81,14 @@ class AsyncLiveSession(Generic[F]):  # noqa: UP046 (F is covariant)
         Up to 256 transactions of different tasks are in flight at once, and more wait.
         """
         signal = asyncio.Event()
+        timeout = self._pool.timeout if timeout is None else timeout
         with committing() as record:
+            async with self._turn:
+                if error := await self._pool.pending_reads.wait(timeout):
+                    raise error
             write = self._session.transact(cast(TxData, data), signal)
             with self._session.waiting_for(write):
-                await _is_set(signal, self._pool.timeout if timeout is None else timeout)
+                await _is_set(signal, timeout)
             return record(self._session.outcome(write))
 
     async def _run(self) -> None:
@@ -137,11 +142,6 @@ class AsyncSubscription[T]:
                 raise
         finally:
             await self.close()
-
-    @property
-    def warnings(self) -> list[AnnalsWarning]:
-        """The likely mistakes that the server has reported so far."""
-        return list(self._entry.warnings.found)
 
     async def next(self, timeout: float | None = None) -> T:
         """Returns the first snapshot, or waits until the result differs from the previous one.

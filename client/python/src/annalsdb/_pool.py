@@ -25,6 +25,7 @@ from annalsdb._errors import (
 )
 from annalsdb._multiplex import CROWDED_CALLS, Request, ShortReads
 from annalsdb._outcomes import is_final, is_unanswered, rejects_stream
+from annalsdb._pending_reads import PendingReads
 from annalsdb._profile import Profile
 from annalsdb._routes import BACKOFF_FIRST_S, Endpoint, RoutedCall, Routes
 from annalsdb._runtimes import run_now, support_gevent, watch_forks
@@ -85,6 +86,7 @@ class Pool:
         self.sessions: set[Any] = set()
         """The live sessions that are open."""
         self.result_streams: set[Lease] = set()
+        self.pending_reads = PendingReads()
         self.short_reads = ShortReads() if multiplex else None
         self._lock = threading.Lock()
         self._closed = False
@@ -94,7 +96,8 @@ class Pool:
         """Makes the child open connections of its own."""
         for session in self.sessions:
             session.after_fork()
-        _inherited.append((self._connections, self.sessions))
+        _inherited.append((self._connections, self.sessions, self.pending_reads))
+        self.pending_reads = PendingReads()
         self._lock, self._connections, self.sessions, self.result_streams = threading.Lock(), {}, set(), set()
 
     def connections(self) -> Connections:
@@ -160,6 +163,7 @@ class Attempts:
         if call.endless:
             self._timeout = math.inf
         self._routed = RoutedCall(call.database, call.endless or call.method.is_pipeline)
+        self._routed.route = call.first_route
         self._deadline = time.monotonic() + self._timeout
         self._progressed = self._is_sent = False
         self._lease = Lease()
@@ -228,6 +232,7 @@ class Attempts:
     def accept(self, response: Any) -> list[Any]:
         """Returns the results in a response, and records whether the read was short."""
         self._routed.responded(time.monotonic())
+        self._call.latest_route = self._routed.route
         if self._observed and self._pool.short_reads:
             self._pool.short_reads.record(self._observed, response)
         return self._call.accept(response)

@@ -1,8 +1,8 @@
 """Builds the call for each operation. The synchronous and the asynchronous client differ only in how they drive it."""
 
 import time
-from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from datetime import date
 from typing import Any, Literal
 from uuid import UUID
@@ -14,11 +14,9 @@ from annalsdb._errors import Unsupported
 from annalsdb._forms import entity_form
 from annalsdb._freshness import DELETED, Basis, ReadLevel, Seen, checked_level, format_token, parse_token
 from annalsdb._proto import common_pb2, database_pb2, query_pb2, transact_pb2
-from annalsdb._reader import Reader, names_default_source, note_commit
 from annalsdb._results import Batch, Report
 from annalsdb._serializable import Commit, TxRead, TxState
 from annalsdb._values import Edn, Entity, Keyword, Query, TxData
-from annalsdb._warnings import WarningCollector, WarningPolicy
 
 type Index = Literal["eavt", "aevt", "avet", "vaet"]
 type Point = int | date
@@ -52,7 +50,6 @@ class Source:
     tx: TxState | None = None
     write_count: int | None = None
     """How many writes of `tx` a read sees, if not all."""
-    warnings: WarningPolicy = field(default_factory=WarningPolicy)
 
     def with_level(self, level: ReadLevel) -> Source:
         return replace(self, level=checked_level(level))
@@ -64,7 +61,7 @@ class Source:
         return format_token(*(self._minimum() or self.newest()))
 
     def within(self, tx: TxState) -> Source:
-        return Source(self.name, self.seen, tx=tx, warnings=self.warnings)
+        return Source(self.name, self.seen, tx=tx)
 
     def pinned(self) -> Source:
         """Returns a source that does not see the later writes of its transaction."""
@@ -116,24 +113,14 @@ class Source:
         request = self._transact_request(common_pb2.TransactionData(transaction=state), None)
         return Commit(request, self.committed, self.seen.unknown_ids, tx).noting(self.note)
 
-    def committed(self, message: common_pb2.TransactionReport, request: Any) -> Report:
+    def committed(self, message: common_pb2.TransactionReport) -> Report:
         self.note(message.incarnation, message.t)
-        note_commit(self.identity())
-        if not message.warnings:
-            return _results.report(message, [])
-        warnings = self.warnings.decode(message.warnings, request)
-        self.warnings.report_committed(warnings)
-        return _results.report(message, warnings)
-
-    def _uncommitted(self, message: common_pb2.TransactionReport, request: Any) -> Report:
-        collector = WarningCollector(self.warnings, request)
-        collector.add(message.warnings)
-        return _results.report(message, collector.found, committed=False)
+        return _results.report(message)
 
     def preview(self, tx: TxState, timeout: float | None) -> Call[Report]:
         def finish(response: query_pb2.SpeculateResponse) -> Report:
             self.note(response.incarnation, response.basis_t)
-            return self._uncommitted(response.reports[-1], request)
+            return _results.report(response.reports[-1], committed=False)
 
         request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
         self._fill(request.database)
@@ -167,18 +154,18 @@ class Source:
             self.note(response.incarnation, response.basis_t)
             value.incarnation, value.seen_incarnation = response.incarnation, b""
             value.read_level.exactly_t = response.basis_t
-            return replace(self, view=value), self._uncommitted(response.reports[-1], request)
+            return replace(self, view=value), _results.report(response.reports[-1], committed=False)
 
         return Unary(_calls.SPECULATE, request, timeout, finish).noting(self.note).reading(self.name)
 
-    def query(self, query: Query, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
+    def query(self, query: Query, args: Sequence[Any], limit: int | None, timeout: float | None) -> Call[Batch]:
         request = query_pb2.QueryRequest(query=query_text(query))
         put_inputs(request, args, self.tx)
-        inputs = [(at, x._source) for at, x in enumerate(args) if isinstance(x, Handle)]
+        inputs = [at for at, x in enumerate(args) if isinstance(x, Handle)]
         # The header describes the first database of the query, which may be one of the inputs.
         others = any(isinstance(x, Handle) or (isinstance(x, Edn) and "#annals/db" in x.text) for x in args)
         own = self.tx is not None or not others  # a transaction has only one database
-        return self._reader("query", request, limit, timeout, own, inputs)
+        return self._read("query", request, limit, timeout, own, inputs)
 
     def explain(self, query: Query, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
         self.reject_in_transaction("explain")
@@ -195,24 +182,22 @@ class Source:
     def entity(self, entity: Entity, timeout: float | None) -> Call[list[dict[str, Any] | None]]:
         return self._entities(_calls.ENTITY, query_pb2.EntityRequest(), [entity], timeout)
 
-    def datoms(self, index: Index, components: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
+    def datoms(self, index: Index, components: Sequence[Any], limit: int | None, timeout: float | None) -> Call[Batch]:
         names = {"a", "e", "v"} if index == "vaet" else {"a", "e"}
         values = [_identifier(x) if index[at : at + 1] in names else x for at, x in enumerate(components)]
         return self._index(index, query_pb2.DATOMS_MODE_DATOMS, values, limit, timeout)
 
-    def index_range(self, attribute: str, start: Any, end: Any, limit: int | None, timeout: float | None) -> Reader:
+    def index_range(
+        self, attribute: str, start: Any, end: Any, limit: int | None, timeout: float | None
+    ) -> Call[Batch]:
         return self._index("avet", query_pb2.DATOMS_MODE_RANGE, [Keyword(attribute), start, end], limit, timeout)
 
-    def log(self, start: Point | None, end: Point | None, timeout: float | None) -> Reader:
+    def log(self, start: Point | None, end: Point | None, timeout: float | None) -> Call[Batch]:
         first, last = (None if point is None else _encode.time_point(point) for point in (start, end))
-        return self._reader("log", query_pb2.LogRequest(start=first, end=last), None, timeout)
+        return self._read("log", query_pb2.LogRequest(start=first, end=last), None, timeout)
 
     def note(self, incarnation: bytes, t: int) -> None:
         self.seen.note(self.name, incarnation, t)
-
-    def identity(self) -> Hashable:
-        """Distinguishes databases, also if those of two clients have the same name."""
-        return id(self.seen), self.name
 
     def newest(self) -> tuple[bytes, int]:
         return self.seen.newest.get(self.name, (b"", 0))
@@ -227,53 +212,38 @@ class Source:
 
     def _index(
         self, index: Index, mode: query_pb2.DatomsMode, values: list[Any], limit: int | None, timeout: float | None
-    ) -> Reader:
+    ) -> Call[Batch]:
         datoms = query_pb2.DatomsRequest(index=f"INDEX_KIND_{index.upper()}", mode=mode)
         for value in values:
             _encode.put(datoms.component_values.add(), value)
-        return self._reader("datoms", datoms, limit, timeout)
+        return self._read("datoms", datoms, limit, timeout)
 
-    def _reader(
+    def _read(
         self,
         kind: str,
-        template: Any,
+        fields: Any,
         limit: int | None,
         timeout: float | None,
         own: bool = True,
-        inputs: Sequence[tuple[int, Source]] = (),
-    ) -> Reader:
-        def start(warnings: WarningCollector) -> Call[Batch]:
-            request = query_pb2.ReadChunkRequest()
-            inner = getattr(request, kind)
-            inner.CopyFrom(template)
-            self._fill(inner.database)
-            for at, source in inputs:
-                source._fill(inner.inputs[at].database)
-            note = self._read_note(inner.database) if own else lambda *_: None
-            read = Read(request, inner, timeout, note, warnings)
-            read.text = text
-            return pinned._recorded(read, inner.database, *(inner.inputs[at].database for at, _ in inputs))
-
-        pinned, text = self.pinned(), template.query if kind == "query" else None
-        template.options.CopyFrom(_OPTIONS)
+        inputs: Sequence[int] = (),
+    ) -> Call[Batch]:
+        """`inputs` are the indexes of the inputs of a query that are views."""
+        request = query_pb2.ReadChunkRequest()
+        inner = getattr(request, kind)
+        inner.CopyFrom(fields)
+        inner.options.CopyFrom(_OPTIONS)
         if limit is not None:
-            template.options.limit = _encode.unsigned("limit", limit)
-        sources = [source for _, source in inputs]
-        if names_default_source(template.query) if inputs else not (kind == "log" and template.HasField("end")):
-            sources.append(self)
-        return Reader(start, self.warnings, template, kind, [x.identity() for x in sources if x._is_present()])
-
-    def _is_present(self) -> bool:
-        """Returns whether reads see later commits."""
-        return not self.tx and (self.view is None or not (self.view.speculated or self.view.view.HasField("as_of")))
+            inner.options.limit = _encode.unsigned("limit", limit)
+        self._fill(inner.database)
+        read = Read(request, timeout, self._read_note(inner.database) if own else lambda *_: None)
+        read.text = inner.query if kind == "query" else None
+        return self.pinned()._recorded(read, inner.database, *(inner.inputs[at].database for at in inputs))
 
     def _entities(
         self, method: _calls.Method, request: Any, entities: Iterable[Entity], timeout: float | None
     ) -> Call[list[Any]]:
         def finish(response: query_pb2.PullResponse) -> list[Any]:
             note(response.incarnation, response.basis_t)
-            if method is _calls.PULL and response.warnings:
-                WarningCollector(self.warnings, request).add(response.warnings)
             values = [_decode.value(value) for value in response.values]
             # Any id resolves, even one without datoms.
             return [None if method is _calls.ENTITY and x and list(x) == ["db/id"] else x for x in values]

@@ -12,7 +12,6 @@ from annalsdb._patterns import is_pull
 from annalsdb._proto import common_pb2 as pb
 from annalsdb._proto.value_pb2 import Chunk
 from annalsdb._values import Keyword
-from annalsdb._warnings import AnnalsWarning
 
 NO_DEFAULT: Any = object()
 
@@ -52,8 +51,6 @@ class Report:
     _datoms: Chunk = field(repr=False, compare=False)
     read_token: str = field(default="", repr=False, compare=False)
     """Lets any client read this transaction, with `Database.at_least`. Empty if it is not committed."""
-    warnings: list[AnnalsWarning] = field(default_factory=list, repr=False, compare=False)
-    """Likely mistakes in the transaction."""
 
     @property
     def datoms(self) -> list[Datom]:
@@ -61,12 +58,12 @@ class Report:
         return list(map(Datom._make, cells(self._datoms)))
 
 
-def report(message: pb.TransactionReport, warnings: list[AnnalsWarning], committed: bool = True) -> Report:
+def report(message: pb.TransactionReport, committed: bool = True) -> Report:
     """Decodes a report."""
     tempids = {tempid.name: tempid.entity for tempid in message.tempids}
     token = format_token(message.incarnation, message.t) if committed else ""
     instant = _decode.instant(message.instant_ms)
-    return Report(message.t, message.tx, instant, tempids, message.datoms, token, warnings)
+    return Report(message.t, message.tx, instant, tempids, message.datoms, token)
 
 
 class Batch(NamedTuple):

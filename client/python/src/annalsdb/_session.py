@@ -18,7 +18,6 @@ from annalsdb._requests import ROW_FORMAT, Source, put_inputs
 from annalsdb._results import Report
 from annalsdb._snapshots import EntitySet, RowList
 from annalsdb._values import Entity, Query, TxData
-from annalsdb._warnings import WarningCollector
 
 ConnectionState = Literal["connecting", "connected", "reconnecting", "closed"]
 
@@ -45,7 +44,6 @@ class Entry:
     message: pb.Subscription
     """With the latest resume token."""
     signal: Signal
-    warnings: WarningCollector
     result: Any = None
     """A `RowList` or an `EntitySet`, from the first update on."""
     received: Any = None
@@ -134,8 +132,7 @@ class Session(_calls.Call[None]):
         with self._lock:
             self._require_open()
             message.id = next(self._ids)
-            warnings = WarningCollector(self._source.warnings, _subject(message))
-            entry = self._entries[message.id] = Entry(message, signal, warnings)
+            entry = self._entries[message.id] = Entry(message, signal)
             if self._stream:
                 self._stream.subscribe[message.id] = message
                 self._stream.signal.set()
@@ -199,7 +196,7 @@ class Session(_calls.Call[None]):
             outcome = self._unknown_outcome(write, self.timed_out()) if write.sent else self.timed_out()
         if isinstance(outcome, Exception):
             raise outcome
-        return self._source.committed(outcome, write.message)
+        return self._source.committed(outcome)
 
     @contextmanager
     def waiting_for(self, write: Write) -> Iterator[None]:
@@ -290,7 +287,7 @@ class Session(_calls.Call[None]):
         if not (stream := self._stream):
             return []
         for change in response.changes:
-            if (entry := self._entries.get(change.id)) and self._accept_warnings(entry, change):
+            if entry := self._entries.get(change.id):
                 stream.staged[entry] = _changed(entry, stream.staged.get(entry), change)
         stream.outcomes += response.outcomes
         if response.HasField("advance"):
@@ -313,20 +310,6 @@ class Session(_calls.Call[None]):
             self._end_stream()
         if self.state == "connected":
             self._set_state("reconnecting")
-
-    def _accept_warnings(self, entry: Entry, change: pb.LiveChange) -> bool:
-        """Returns false if strict mode or the handler has ended the subscription."""
-        try:
-            if change.reset:
-                entry.warnings.add(change.header.warning_details)
-            if change.warnings:
-                entry.warnings.add(change.warnings)
-        except Exception as error:
-            with self._lock:
-                entry.failure = error
-                self._remove(entry)
-            return False
-        return True
 
     def _remove(self, entry: Entry) -> None:
         entry.wake()

@@ -23,15 +23,13 @@ from annalsdb._nesting import committing
 from annalsdb._pipeline import Feed, in_background
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
-from annalsdb._reader import Reader, note_commit
 from annalsdb._requests import Handle, Index, Point, Source
-from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._results import Batch, Datom, LogEntry, Report, Shape
 from annalsdb._schema import F, Forms, Schema
 from annalsdb._serializable import Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, Query, TxData
-from annalsdb._warnings import AnnalsWarning, WarningHandler, WarningPolicy
 
 if TYPE_CHECKING:
     import pandas
@@ -51,9 +49,6 @@ def connect(
     read_level: ReadLevel = "session",
     multiplex: bool = True,
     route_by_database: bool = False,
-    strict_warnings: bool = False,
-    ignore_warnings: Iterable[str] = (),
-    on_warning: WarningHandler | None = None,
 ) -> Client:
     """Returns a client. It connects on first use.
 
@@ -74,15 +69,10 @@ def connect(
 
     With `route_by_database`, the reads of a database prefer one peer server, on which all clients agree. Each server
     then caches only its share of the databases.
-
-    A likely mistake is logged as a warning of the logger `annalsdb`, once per recent query. `on_warning` receives every
-    `AnnalsWarning` instead, and must not block. With `strict_warnings`, which is meant for tests, a read that has one
-    raises `STRICT_WARNING`; a commit never does. The codes in `ignore_warnings` are dropped.
     """
     found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
-    warnings = WarningPolicy(strict_warnings, ignore_warnings, on_warning)
     pool = Pool(found, timeout, grpc.secure_channel, multiplex=multiplex, route_by_database=route_by_database)
-    return Client(pool, read_level, warnings)
+    return Client(pool, read_level)
 
 
 class Client:
@@ -92,9 +82,8 @@ class Client:
     written or read before.
     """
 
-    def __init__(self, pool: Pool, read_level: ReadLevel = "session", warnings: WarningPolicy | None = None) -> None:
+    def __init__(self, pool: Pool, read_level: ReadLevel = "session") -> None:
         self._pool, self._seen, self._read_level = pool, Seen(), checked_level(read_level)
-        self._warnings = warnings or WarningPolicy()
 
     def __enter__(self) -> Client:
         return self
@@ -109,7 +98,7 @@ class Client:
 
     def database(self, name: str) -> Database:
         """Returns a handle to a database, without checking that it exists."""
-        return Database(self._pool, Source(name, self._seen, level=self._read_level, warnings=self._warnings))
+        return Database(self._pool, Source(name, self._seen, level=self._read_level))
 
     def create_database(
         self, name: str, *, exist_ok: bool = False, schema_on_read: bool = False, keep_history: bool = True
@@ -155,11 +144,11 @@ class View(Handle):
         return View(self._pool, source), report
 
     def query(self, query: Query, *args: Any, limit: int | None = None, timeout: float | None = None) -> Rows[Any]:
-        """Returns the rows of a query. `args` are its `:in` inputs, except `$`.
+        """Runs a query, and returns its rows. `args` are its `:in` inputs, except `$`.
 
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
-        return Rows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
+        return Rows(_Result(self._pool, self._source.query(query, args, limit, timeout)), _results.as_written)
 
     def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
         """Subscribes to a query, on a live session that the client opens and closes."""
@@ -188,7 +177,8 @@ class View(Handle):
         self, index: Index, *components: Any, limit: int | None = None, timeout: float | None = None
     ) -> Rows[Datom]:
         """Returns the datoms of an index that start with `components`, in index order."""
-        return Rows(self._pool, self._source.datoms(index, components, limit, timeout), _results.named(Datom._make))
+        read = self._source.datoms(index, components, limit, timeout)
+        return Rows(_Result(self._pool, read), _results.named(Datom._make))
 
     def index_range(
         self,
@@ -201,13 +191,13 @@ class View(Handle):
     ) -> Rows[Datom]:
         """Returns the datoms of an indexed attribute with `start <= value < end`, in order. `None` is unbounded."""
         read = self._source.index_range(attribute, start, end, limit, timeout)
-        return Rows(self._pool, read, _results.named(Datom._make))
+        return Rows(_Result(self._pool, read), _results.named(Datom._make))
 
     def log(
         self, start: Point | None = None, end: Point | None = None, *, timeout: float | None = None
     ) -> Rows[LogEntry]:
         """Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first."""
-        return Rows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
+        return Rows(_Result(self._pool, self._source.log(start, end, timeout)), _results.named(LogEntry._make))
 
 
 class Database(View, Generic[F]):  # noqa: UP046 (F is covariant)
@@ -316,8 +306,6 @@ class Database(View, Generic[F]):  # noqa: UP046 (F is covariant)
                     sending.result()
             finally:
                 feed.stop()
-        if reports:  # Another thread has received them.
-            note_commit(self._source.identity())
         return reports
 
     def live(
@@ -363,22 +351,17 @@ class Tx(View, Generic[F]):  # noqa: UP046 (F is covariant)
 
 
 class Rows[T]:
-    """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
+    """A result at the basis of its call. All but its first chunk is fetched as it is iterated, each time."""
 
-    def __init__(self, pool: Pool, read: Reader, shape: Shape[T]) -> None:
-        self._pool, self._read, self._shape = pool, read, shape
+    def __init__(self, result: _Result, shape: Shape[T]) -> None:
+        self._result, self._shape = result, shape
 
     def __iter__(self) -> Iterator[T]:
-        return chain.from_iterable(map(self._shape, _drive(self._pool, self._read())))
+        return chain.from_iterable(map(self._shape, self._result.batches()))
 
     def __bool__(self) -> bool:
-        """Runs the read, and returns whether it has a row."""
-        return any(batch.chunk.row_count for batch in _drive(self._pool, self._read.test()))
-
-    @property
-    def warnings(self) -> list[AnnalsWarning]:
-        """The likely mistakes that the latest iteration has found. It is empty until the rows are read."""
-        return list(self._read.warnings)
+        """Returns whether there is a row."""
+        return any(batch.chunk.row_count for batch in self._result.batches())
 
     def all(self) -> list[T]:
         """Returns every row."""
@@ -394,11 +377,11 @@ class Rows[T]:
 
     def tuples(self) -> Rows[tuple[Any, ...]]:
         """Returns the rows as tuples, whatever the shape of the query."""
-        return Rows(self._pool, self._read, _results.tuples)
+        return Rows(self._result, _results.tuples)
 
     def dicts(self) -> Rows[dict[str, Any]]:
         """Returns the rows as dictionaries, keyed by `:keys` or by the variables of `:find` without their `?`."""
-        return Rows(self._pool, self._read, _results.dicts)
+        return Rows(self._result, _results.dicts)
 
     def into[U](self, factory: Callable[..., U]) -> Rows[U]:
         """Returns the rows as instances of a class, such as a dataclass or a Pydantic model.
@@ -406,25 +389,38 @@ class Rows[T]:
         A column, or a key of the only pull, fills the field with its name, ignoring namespace, case and punctuation.
         Nested maps fill the classes in the annotations. A pull that finds nothing gives `None`.
         """
-        return Rows(self._pool, self._read, _results.objects(factory))
+        return Rows(self._result, _results.objects(factory))
 
     def to_arrow(self) -> pyarrow.Table:
         """Returns the result as an Arrow table. Needs the extra `arrow`."""
         from annalsdb import _arrow
 
-        return _arrow.table(list(_drive(self._pool, self._read().whole())))
+        return _arrow.table(list(self._result.batches()))
 
     def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `pandas`."""
         from annalsdb import _arrow, _pandas
 
-        return _pandas.frame(_arrow.frame_columns(list(_drive(self._pool, self._read().whole()))))
+        return _pandas.frame(_arrow.frame_columns(list(self._result.batches())))
 
     def to_polars(self) -> polars.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `polars`."""
         from annalsdb import _arrow, _polars
 
-        return _polars.frame(_arrow.frame_columns(list(_drive(self._pool, self._read().whole()))))
+        return _polars.frame(_arrow.frame_columns(list(self._result.batches())))
+
+
+class _Result:
+    """A read that has run. It holds the first chunk and no stream, so it can be dropped at any time."""
+
+    def __init__(self, pool: Pool, call: Call[Batch]) -> None:
+        self._pool, self._call = pool, call
+        self._first = list(_drive(pool, call))
+
+    def batches(self) -> Generator[Batch]:
+        yield from self._first
+        if rest := self._call.rest():
+            yield from _results_of(self._pool, rest)
 
 
 def _commit(pool: Pool, call: Call[Report]) -> Report:

@@ -21,7 +21,7 @@ def annals_server() -> Iterator[DevServer]:
 
 @pytest.fixture(scope="session")
 def annals_options() -> dict[str, Any]:
-    """The options of both clients. Override it in `conftest.py`, for example with `{"strict_warnings": True}`."""
+    """The options of both clients. Override it in `conftest.py`, for example with `{"timeout": 5}`."""
     return {}
 
 

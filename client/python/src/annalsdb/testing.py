@@ -47,7 +47,7 @@ class DevServer:
     def connect(self, **options: Any) -> Client:
         """Returns a client of this server, whatever `$ANNALS_ENDPOINTS` and the like are set to.
 
-        `options` are those of `annalsdb.connect`, such as `strict_warnings=True`.
+        `options` are those of `annalsdb.connect`, such as `timeout=5`.
         """
         return connect(**_profile.read(self.profile) | options)
 

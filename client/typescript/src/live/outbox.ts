@@ -8,7 +8,6 @@ import type { UnknownIds } from "../outcomes.js";
 import { MAX_TIMER_MS } from "../retry.js";
 import { report, type Report } from "../transactions.js";
 import { Edn, type TxData } from "../values.js";
-import type { WarningPolicy } from "../warnings.js";
 import { sameBytes } from "./basis.js";
 
 const WINDOW_TRANSACTIONS = 256;
@@ -25,6 +24,8 @@ interface Pending {
   edn?: string;
   /** Whether an earlier connection or call may have sent it. Only an outcome decides then. */
   resent: boolean;
+  /** Whether it waits for earlier reads. */
+  isHeld: boolean;
   /** Unset once the caller has a result. */
   caller?: { resolve(report: Report): void; reject(error: unknown): void; timer: ReturnType<typeof setTimeout> };
 }
@@ -37,23 +38,24 @@ export class Outbox {
   constructor(
     private readonly timeoutMs: number,
     private readonly unknownIds: UnknownIds,
-    private readonly warnings: WarningPolicy,
     /** Returns the error for a transaction whose time is up. */
     private readonly timeoutError: () => AnnalsError,
     /** Receives each rejection before its caller does. */
     private readonly onRejection: (error: AnnalsError) => void,
   ) {}
 
-  add(data: TxData, txId: Uint8Array): Promise<Report> {
+  /** Neither the transaction nor a later one is sent before `after` has resolved. */
+  add(data: TxData, txId: Uint8Array, after?: Promise<unknown>): Promise<Report> {
     const resent = this.unknownIds.has(txId);
     const message = create(LiveRequestSchema, { transactions: [{ txId, data: encode.transaction(data), resent }] });
     const edn = data instanceof Edn ? data.text : undefined;
-    const pending: Pending = { txId, request: toBinary(LiveRequestSchema, message), edn, resent };
+    const pending: Pending = { txId, request: toBinary(LiveRequestSchema, message), edn, resent, isHeld: after !== undefined };
     if (pending.request.length > REQUEST_BYTES) {
       const text = `the transaction has ${pending.request.length} bytes, and the maximum is ${REQUEST_BYTES}`;
       throw new AnnalsError("busy", "MESSAGE_TOO_LARGE", text, { hint: "split the transaction" });
     }
     this.#waiting.add(pending);
+    void after?.then(() => (pending.isHeld = false));
     return new Promise((resolve, reject) => {
       // One that is in flight keeps its place in the window, because the server still counts it.
       const expire = () => this.#fail(pending, this.timeoutError(), !this.#waiting.delete(pending) || pending.resent);
@@ -66,6 +68,7 @@ export class Outbox {
     const requests = [];
     let bytes = this.#inFlight.reduce((sum, { request }) => sum + request.length, 0);
     for (const pending of this.#waiting) {
+      if (pending.isHeld) break;
       bytes += pending.request.length;
       if (this.#inFlight.length >= WINDOW_TRANSACTIONS || (this.#inFlight.length && bytes > WINDOW_BYTES)) break;
       this.#waiting.delete(pending);
@@ -99,7 +102,7 @@ export class Outbox {
       this.onRejection(error);
       this.#fail(pending, error, false);
     } else {
-      const committed = report(outcome.value, this.warnings.committed(outcome.value?.warnings, { data: pending.edn }));
+      const committed = report(outcome.value);
       takeCaller(pending)?.resolve(committed);
     }
     this.#inFlight.splice(at, 1);

@@ -11,7 +11,6 @@ import { UnknownIds } from "../outcomes.js";
 import { isMove, isTransient } from "../retry.js";
 import type { Report } from "../transactions.js";
 import type { TxData } from "../values.js";
-import { WarningPolicy, type AnnalsWarning } from "../warnings.js";
 import { databaseValue, newest, type Basis, type ClientBasis } from "./basis.js";
 import { concatenate, type Carrier } from "./carrier.js";
 import { Link, broken, parseResponse } from "./link.js";
@@ -26,8 +25,6 @@ export type Subject = NonNullable<Init<typeof pb.SubscriptionSchema>["subject"]>
 
 /** The receiver of the changes of one subscription. Only `notify` may call the application. */
 export interface Sink {
-  /** The stream appends to these. */
-  readonly warnings: AnnalsWarning[];
   /** Applies the changes of one update. An exception ends the subscription. */
   apply(changes: pb.LiveChange[], t: number): void;
   /** Reports that no change follows. There is no error if the application closed the stream. */
@@ -45,9 +42,8 @@ export interface StreamSettings {
   clientBasis?: ClientBasis;
   /** Those of the client, if the session belongs to one. */
   unknownIds?: UnknownIds;
-  warnings?: WarningPolicy;
-  /** Called for each transaction. Its result is called if that is committed. */
-  startCommit?: () => () => void;
+  /** Returns what a new transaction must wait for, if anything. */
+  earlierReads?: () => Promise<unknown> | undefined;
 }
 
 interface Entry {
@@ -74,7 +70,6 @@ export class LiveStream {
   /** Subscriptions that the current connection has yet to add, and to remove. */
   readonly #unsent = { subscribe: new Set<pb.Subscription>(), unsubscribe: [] as bigint[] };
   readonly #outbox: Outbox;
-  readonly #warnings: WarningPolicy;
   readonly #lifetime = new AbortController();
   #lastId = 0n;
   #link?: Link;
@@ -95,8 +90,7 @@ export class LiveStream {
       if (this.error instanceof AnnalsError) return this.error;
       return new AnnalsError("interrupted", "DEADLINE_EXCEEDED", `the transaction had no outcome after ${timeoutMs} ms`);
     };
-    this.#warnings = settings.warnings ?? new WarningPolicy();
-    this.#outbox = new Outbox(timeoutMs, unknownIds, this.#warnings, timeoutError, (error) => this.#noteError(error));
+    this.#outbox = new Outbox(timeoutMs, unknownIds, timeoutError, (error) => this.#noteError(error));
   }
 
   /** Adds a subscription, and returns a function that removes it. */
@@ -117,8 +111,9 @@ export class LiveStream {
   transact(data: TxData, txId: Uint8Array): Promise<Report> {
     if (this.state === "closed") return Promise.reject(this.#outbox.unsentError(this.error ?? closedError(), txId));
     return committing(() => {
-      const outcome = this.#outbox.add(data, txId);
-      outcome.then(this.settings.startCommit?.(), () => {});
+      const reads = this.settings.earlierReads?.();
+      const outcome = this.#outbox.add(data, txId, reads);
+      void reads?.then(() => this.#scheduleFlush());
       this.#scheduleFlush();
       return outcome;
     });
@@ -205,8 +200,6 @@ export class LiveStream {
   }
 
   #update(responses: pb.LiveResponse[], { incarnation, basisT }: pb.LiveAdvance): void {
-    const rejected = this.#acceptWarnings(responses);
-    if (this.state === "closed") return this.#notify(rejected); // The handler has closed it.
     this.basis = { incarnation: Uint8Array.from(incarnation), t: basisT };
     [this.state, this.error] = ["connected", undefined];
     this.settings.clientBasis?.advance(this.basis);
@@ -218,28 +211,7 @@ export class LiveStream {
     for (const [entry, changes] of changed) this.#apply(entry, changes, Number(basisT));
     for (const { outcomes } of responses) for (const outcome of outcomes) this.#outbox.settle(outcome);
     this.#flush([]);
-    this.#notify(rejected.concat(Array.from(changed.keys(), ({ sink }) => sink)));
-  }
-
-  /** Runs before the update, because it calls the handler. Returns the sinks that it or strict mode has ended. */
-  #acceptWarnings(responses: pb.LiveResponse[]): Sink[] {
-    const rejected = [];
-    for (const { id, header, warnings } of responses.flatMap(({ changes }) => changes)) {
-      const entry = header || warnings.length ? this.#entries.get(id) : undefined;
-      if (!entry) continue;
-      const { message, sink } = entry;
-      try {
-        outsideTransactions(() => {
-          if (header) this.#warnings.collect(sink.warnings, header.warningDetails, message.subject.value);
-          this.#warnings.collect(sink.warnings, warnings, message.subject.value);
-        });
-      } catch (error) {
-        this.#unsubscribe(message);
-        sink.end(error as Error);
-        rejected.push(sink);
-      }
-    }
-    return rejected;
+    this.#notify(Array.from(changed.keys(), ({ sink }) => sink));
   }
 
   #apply({ message, sink }: Entry, changes: pb.LiveChange[], t: number): void {

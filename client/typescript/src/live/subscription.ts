@@ -2,7 +2,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { dispose } from "../dispose.js";
 import { raw } from "../raw.js";
-import type { AnnalsWarning } from "../warnings.js";
 import type { Version } from "./results/model.js";
 import type { Result } from "./results/result.js";
 
@@ -41,11 +40,6 @@ export class Subscription<S> implements AsyncIterableIterator<S>, Disposable {
   /** The error that ended the subscription. An error that the query can recover from is in the snapshot instead. */
   get error(): Error | undefined {
     return this.#result.error;
-  }
-
-  /** The likely mistakes that the server has reported so far. */
-  get warnings(): AnnalsWarning[] {
-    return [...this.#result.warnings];
   }
 
   /** Calls `listener` after each change of `current` and when the subscription ends. Returns a function that stops it. */

@@ -1,4 +1,3 @@
-from annalsdb._proto import error_pb2 as _error_pb2
 from annalsdb._proto import value_pb2 as _value_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -151,7 +150,7 @@ class ColumnInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
 
 class ResultHeader(_message.Message):
-    __slots__ = ("shape", "columns", "return_keys", "incarnation", "basis_t", "served_by", "cursor_id", "warning_details")
+    __slots__ = ("shape", "columns", "return_keys", "incarnation", "basis_t", "served_by", "cursor_id")
     SHAPE_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     RETURN_KEYS_FIELD_NUMBER: _ClassVar[int]
@@ -159,7 +158,6 @@ class ResultHeader(_message.Message):
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     SERVED_BY_FIELD_NUMBER: _ClassVar[int]
     CURSOR_ID_FIELD_NUMBER: _ClassVar[int]
-    WARNING_DETAILS_FIELD_NUMBER: _ClassVar[int]
     shape: ResultShape
     columns: _containers.RepeatedCompositeFieldContainer[ColumnInfo]
     return_keys: ReturnKeys
@@ -167,8 +165,7 @@ class ResultHeader(_message.Message):
     basis_t: int
     served_by: str
     cursor_id: bytes
-    warning_details: _containers.RepeatedCompositeFieldContainer[_error_pb2.WarningDetail]
-    def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ..., warning_details: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
+    def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ...) -> None: ...
 
 class ResultTrailer(_message.Message):
     __slots__ = ("row_count", "elapsed_us", "basis_t", "stats", "transaction_token")
@@ -215,7 +212,7 @@ class Tempid(_message.Message):
     def __init__(self, name: _Optional[str] = ..., entity: _Optional[int] = ...) -> None: ...
 
 class TransactionReport(_message.Message):
-    __slots__ = ("incarnation", "t", "tx", "instant_ms", "tempids", "datoms", "lineage", "datom_count", "tempid_count", "warnings")
+    __slots__ = ("incarnation", "t", "tx", "instant_ms", "tempids", "datoms", "lineage", "datom_count", "tempid_count")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     T_FIELD_NUMBER: _ClassVar[int]
     TX_FIELD_NUMBER: _ClassVar[int]
@@ -225,7 +222,6 @@ class TransactionReport(_message.Message):
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
     DATOM_COUNT_FIELD_NUMBER: _ClassVar[int]
     TEMPID_COUNT_FIELD_NUMBER: _ClassVar[int]
-    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     t: int
     tx: int
@@ -235,5 +231,4 @@ class TransactionReport(_message.Message):
     lineage: bytes
     datom_count: int
     tempid_count: int
-    warnings: _containers.RepeatedCompositeFieldContainer[_error_pb2.WarningDetail]
-    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., tx: _Optional[int] = ..., instant_ms: _Optional[int] = ..., tempids: _Optional[_Iterable[_Union[Tempid, _Mapping]]] = ..., datoms: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., lineage: _Optional[bytes] = ..., datom_count: _Optional[int] = ..., tempid_count: _Optional[int] = ..., warnings: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
+    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., tx: _Optional[int] = ..., instant_ms: _Optional[int] = ..., tempids: _Optional[_Iterable[_Union[Tempid, _Mapping]]] = ..., datoms: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., lineage: _Optional[bytes] = ..., datom_count: _Optional[int] = ..., tempid_count: _Optional[int] = ...) -> None: ...

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from annalsdb._proto import error_code_pb2 as annals_dot_v1_dot_error__code__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x15\x61nnals/v1/error.proto\x12\tannals.v1\x1a\x1a\x61nnals/v1/error_code.proto\"X\n\x0b\x45rrorDetail\x12\"\n\x04\x63ode\x18\x01 \x01(\x0e\x32\x14.annals.v1.ErrorCode\x12%\n\x05place\x18\x02 \x01(\x0b\x32\x16.annals.v1.SourcePlace\"z\n\rWarningDetail\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04hint\x18\x03 \x01(\t\x12%\n\x05place\x18\x04 \x01(\x0b\x32\x16.annals.v1.SourcePlace\x12\x15\n\rdocumentation\x18\x05 \x01(\t\"`\n\x0bSourcePlace\x12\r\n\x05\x66ield\x18\x01 \x01(\t\x12\x12\n\nstart_byte\x18\x02 \x01(\r\x12\x10\n\x08\x65nd_byte\x18\x03 \x01(\r\x12\x0c\n\x04line\x18\x04 \x01(\r\x12\x0e\n\x06\x63olumn\x18\x05 \x01(\rB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x15\x61nnals/v1/error.proto\x12\tannals.v1\x1a\x1a\x61nnals/v1/error_code.proto\"X\n\x0b\x45rrorDetail\x12\"\n\x04\x63ode\x18\x01 \x01(\x0e\x32\x14.annals.v1.ErrorCode\x12%\n\x05place\x18\x02 \x01(\x0b\x32\x16.annals.v1.SourcePlace\"`\n\x0bSourcePlace\x12\r\n\x05\x66ield\x18\x01 \x01(\t\x12\x12\n\nstart_byte\x18\x02 \x01(\r\x12\x10\n\x08\x65nd_byte\x18\x03 \x01(\r\x12\x0c\n\x04line\x18\x04 \x01(\r\x12\x0e\n\x06\x63olumn\x18\x05 \x01(\rB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,8 +35,6 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
   _globals['_ERRORDETAIL']._serialized_start=64
   _globals['_ERRORDETAIL']._serialized_end=152
-  _globals['_WARNINGDETAIL']._serialized_start=154
-  _globals['_WARNINGDETAIL']._serialized_end=276
-  _globals['_SOURCEPLACE']._serialized_start=278
-  _globals['_SOURCEPLACE']._serialized_end=374
+  _globals['_SOURCEPLACE']._serialized_start=154
+  _globals['_SOURCEPLACE']._serialized_end=250
 # @@protoc_insertion_point(module_scope)

@@ -14,20 +14,6 @@ class ErrorDetail(_message.Message):
     place: SourcePlace
     def __init__(self, code: _Optional[_Union[_error_code_pb2.ErrorCode, str]] = ..., place: _Optional[_Union[SourcePlace, _Mapping]] = ...) -> None: ...
 
-class WarningDetail(_message.Message):
-    __slots__ = ("code", "message", "hint", "place", "documentation")
-    CODE_FIELD_NUMBER: _ClassVar[int]
-    MESSAGE_FIELD_NUMBER: _ClassVar[int]
-    HINT_FIELD_NUMBER: _ClassVar[int]
-    PLACE_FIELD_NUMBER: _ClassVar[int]
-    DOCUMENTATION_FIELD_NUMBER: _ClassVar[int]
-    code: str
-    message: str
-    hint: str
-    place: SourcePlace
-    documentation: str
-    def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., hint: _Optional[str] = ..., place: _Optional[_Union[SourcePlace, _Mapping]] = ..., documentation: _Optional[str] = ...) -> None: ...
-
 class SourcePlace(_message.Message):
     __slots__ = ("field", "start_byte", "end_byte", "line", "column")
     FIELD_FIELD_NUMBER: _ClassVar[int]

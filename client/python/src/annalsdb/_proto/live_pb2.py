@@ -23,12 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from annalsdb._proto import common_pb2 as annals_dot_v1_dot_common__pb2
-from annalsdb._proto import error_pb2 as annals_dot_v1_dot_error__pb2
 from annalsdb._proto import query_pb2 as annals_dot_v1_dot_query__pb2
 from annalsdb._proto import value_pb2 as annals_dot_v1_dot_value__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x14\x61nnals/v1/live.proto\x12\tannals.v1\x1a\x16\x61nnals/v1/common.proto\x1a\x15\x61nnals/v1/error.proto\x1a\x15\x61nnals/v1/query.proto\x1a\x15\x61nnals/v1/value.proto\"\xc6\x01\n\x0bLiveRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12!\n\x04open\x18\x02 \x01(\x0b\x32\x13.annals.v1.LiveOpen\x12\x13\n\x0bunsubscribe\x18\x03 \x03(\x04\x12*\n\tsubscribe\x18\x04 \x03(\x0b\x32\x17.annals.v1.Subscription\x12\x30\n\x0ctransactions\x18\x05 \x03(\x0b\x32\x1a.annals.v1.LiveTransaction\x12\x12\n\nat_least_t\x18\x06 \x01(\x04\"\xb2\x01\n\x08LiveOpen\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x17\n\x0fmin_interval_ms\x18\x02 \x01(\r\x12\x12\n\nrow_format\x18\x03 \x01(\r\x12\x13\n\x0b\x66or_replica\x18\x04 \x01(\x08\x12%\n\x04seen\x18\x05 \x01(\x0b\x32\x17.annals.v1.HistoryPoint\x12\x11\n\tfragments\x18\x06 \x01(\x08\"B\n\x0cHistoryPoint\x12\t\n\x01t\x18\x01 \x01(\x04\x12\x12\n\ninstant_ms\x18\x02 \x01(\x12\x12\x13\n\x0b\x66ingerprint\x18\x03 \x01(\x0c\"\xae\x01\n\x0cSubscription\x12\n\n\x02id\x18\x01 \x01(\x04\x12%\n\x05query\x18\x02 \x01(\x0b\x32\x14.annals.v1.LiveQueryH\x00\x12#\n\x04pull\x18\x03 \x01(\x0b\x32\x13.annals.v1.LivePullH\x00\x12%\n\x05scope\x18\x04 \x01(\x0b\x32\x14.annals.v1.LiveScopeH\x00\x12\x14\n\x0cresume_token\x18\x05 \x01(\x0c\x42\t\n\x07subject\"A\n\tLiveQuery\x12\r\n\x05query\x18\x01 \x01(\t\x12%\n\x06inputs\x18\x02 \x03(\x0b\x32\x15.annals.v1.QueryInput\"C\n\x08LivePull\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12&\n\x08\x65ntities\x18\x02 \x03(\x0b\x32\x14.annals.v1.EntityRef\"R\n\tLiveScope\x12\r\n\x05query\x18\x01 \x01(\t\x12%\n\x06inputs\x18\x02 \x03(\x0b\x32\x15.annals.v1.QueryInput\x12\x0f\n\x07pattern\x18\x03 \x01(\t\"\x84\x01\n\x0fLiveTransaction\x12\r\n\x05tx_id\x18\x01 \x01(\x0c\x12(\n\x04\x64\x61ta\x18\x02 \x01(\x0b\x32\x1a.annals.v1.TransactionData\x12\x0e\n\x06resent\x18\x03 \x01(\x08\x12(\n\x07made_on\x18\x04 \x03(\x0b\x32\x17.annals.v1.HistoryPoint\"\xda\x01\n\x0cLiveResponse\x12&\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x15.annals.v1.LiveChange\x12(\n\x08outcomes\x18\x02 \x03(\x0b\x32\x16.annals.v1.LiveOutcome\x12\'\n\x07\x61\x64vance\x18\x03 \x01(\x0b\x32\x16.annals.v1.LiveAdvance\x12\r\n\x05\x65rror\x18\x04 \x01(\x0c\x12.\n\rformer_idents\x18\x05 \x01(\x0b\x32\x17.annals.v1.FormerIdents\x12\x10\n\x08\x66ragment\x18\x06 \x01(\x0c\"6\n\x0c\x46ormerIdents\x12&\n\x06idents\x18\x01 \x03(\x0b\x32\x16.annals.v1.FormerIdent\",\n\x0b\x46ormerIdent\x12\r\n\x05ident\x18\x01 \x01(\t\x12\x0e\n\x06\x65ntity\x18\x02 \x01(\x06\"\x87\x01\n\x0bLiveAdvance\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x12\n\ninstant_ms\x18\x03 \x01(\x12\x12\x11\n\texcised_t\x18\x04 \x01(\x04\x12\x16\n\x0eschema_on_read\x18\x05 \x01(\x08\x12\x13\n\x0b\x66ingerprint\x18\x06 \x01(\x0c\"\xdb\x02\n\nLiveChange\x12\n\n\x02id\x18\x01 \x01(\x04\x12\r\n\x05reset\x18\x02 \x01(\x08\x12\'\n\x06header\x18\x03 \x01(\x0b\x32\x17.annals.v1.ResultHeader\x12\"\n\x07splices\x18\x04 \x03(\x0b\x32\x11.annals.v1.Splice\x12\x1e\n\x04rows\x18\x05 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\x0c\n\x04left\x18\x06 \x03(\x06\x12#\n\tretracted\x18\x07 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\"\n\x08\x61sserted\x18\x08 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\r\n\x05\x65rror\x18\t \x01(\x0c\x12\r\n\x05\x65nded\x18\n \x01(\x08\x12\x14\n\x0cresume_token\x18\x0b \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x0c \x01(\x0c\x12*\n\x08warnings\x18\r \x03(\x0b\x32\x18.annals.v1.WarningDetail\"7\n\x06Splice\x12\n\n\x02\x61t\x18\x01 \x01(\r\x12\x0f\n\x07removed\x18\x02 \x01(\r\x12\x10\n\x08inserted\x18\x03 \x01(\r\"\x83\x01\n\x0bLiveOutcome\x12\r\n\x05tx_id\x18\x01 \x01(\x0c\x12\x31\n\tcommitted\x18\x02 \x01(\x0b\x32\x1c.annals.v1.TransactionReportH\x00\x12\x12\n\x08rejected\x18\x03 \x01(\x0cH\x00\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\x0c\x42\t\n\x07outcome\"q\n\rFollowRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x14\n\x07\x61\x66ter_t\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x12\n\nrow_format\x18\x03 \x01(\rB\n\n\x08_after_t\"Z\n\x0e\x46ollowResponse\x12 \n\x06\x64\x61toms\x18\x01 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\x11\n\tthrough_t\x18\x02 \x01(\x04\x12\x13\n\x0bincarnation\x18\x03 \x01(\x0c\"w\n\x1a\x45xplainSubscriptionRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12-\n\x0csubscription\x18\x02 \x01(\x0b\x32\x17.annals.v1.Subscription\"_\n\x1b\x45xplainSubscriptionResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\t2\xf1\x01\n\x0bLiveService\x12;\n\x04Live\x12\x16.annals.v1.LiveRequest\x1a\x17.annals.v1.LiveResponse(\x01\x30\x01\x12?\n\x06\x46ollow\x12\x18.annals.v1.FollowRequest\x1a\x19.annals.v1.FollowResponse0\x01\x12\x64\n\x13\x45xplainSubscription\x12%.annals.v1.ExplainSubscriptionRequest\x1a&.annals.v1.ExplainSubscriptionResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x14\x61nnals/v1/live.proto\x12\tannals.v1\x1a\x16\x61nnals/v1/common.proto\x1a\x15\x61nnals/v1/query.proto\x1a\x15\x61nnals/v1/value.proto\"\xc6\x01\n\x0bLiveRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12!\n\x04open\x18\x02 \x01(\x0b\x32\x13.annals.v1.LiveOpen\x12\x13\n\x0bunsubscribe\x18\x03 \x03(\x04\x12*\n\tsubscribe\x18\x04 \x03(\x0b\x32\x17.annals.v1.Subscription\x12\x30\n\x0ctransactions\x18\x05 \x03(\x0b\x32\x1a.annals.v1.LiveTransaction\x12\x12\n\nat_least_t\x18\x06 \x01(\x04\"\xb2\x01\n\x08LiveOpen\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x17\n\x0fmin_interval_ms\x18\x02 \x01(\r\x12\x12\n\nrow_format\x18\x03 \x01(\r\x12\x13\n\x0b\x66or_replica\x18\x04 \x01(\x08\x12%\n\x04seen\x18\x05 \x01(\x0b\x32\x17.annals.v1.HistoryPoint\x12\x11\n\tfragments\x18\x06 \x01(\x08\"B\n\x0cHistoryPoint\x12\t\n\x01t\x18\x01 \x01(\x04\x12\x12\n\ninstant_ms\x18\x02 \x01(\x12\x12\x13\n\x0b\x66ingerprint\x18\x03 \x01(\x0c\"\xae\x01\n\x0cSubscription\x12\n\n\x02id\x18\x01 \x01(\x04\x12%\n\x05query\x18\x02 \x01(\x0b\x32\x14.annals.v1.LiveQueryH\x00\x12#\n\x04pull\x18\x03 \x01(\x0b\x32\x13.annals.v1.LivePullH\x00\x12%\n\x05scope\x18\x04 \x01(\x0b\x32\x14.annals.v1.LiveScopeH\x00\x12\x14\n\x0cresume_token\x18\x05 \x01(\x0c\x42\t\n\x07subject\"A\n\tLiveQuery\x12\r\n\x05query\x18\x01 \x01(\t\x12%\n\x06inputs\x18\x02 \x03(\x0b\x32\x15.annals.v1.QueryInput\"C\n\x08LivePull\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12&\n\x08\x65ntities\x18\x02 \x03(\x0b\x32\x14.annals.v1.EntityRef\"R\n\tLiveScope\x12\r\n\x05query\x18\x01 \x01(\t\x12%\n\x06inputs\x18\x02 \x03(\x0b\x32\x15.annals.v1.QueryInput\x12\x0f\n\x07pattern\x18\x03 \x01(\t\"\x84\x01\n\x0fLiveTransaction\x12\r\n\x05tx_id\x18\x01 \x01(\x0c\x12(\n\x04\x64\x61ta\x18\x02 \x01(\x0b\x32\x1a.annals.v1.TransactionData\x12\x0e\n\x06resent\x18\x03 \x01(\x08\x12(\n\x07made_on\x18\x04 \x03(\x0b\x32\x17.annals.v1.HistoryPoint\"\xda\x01\n\x0cLiveResponse\x12&\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x15.annals.v1.LiveChange\x12(\n\x08outcomes\x18\x02 \x03(\x0b\x32\x16.annals.v1.LiveOutcome\x12\'\n\x07\x61\x64vance\x18\x03 \x01(\x0b\x32\x16.annals.v1.LiveAdvance\x12\r\n\x05\x65rror\x18\x04 \x01(\x0c\x12.\n\rformer_idents\x18\x05 \x01(\x0b\x32\x17.annals.v1.FormerIdents\x12\x10\n\x08\x66ragment\x18\x06 \x01(\x0c\"6\n\x0c\x46ormerIdents\x12&\n\x06idents\x18\x01 \x03(\x0b\x32\x16.annals.v1.FormerIdent\",\n\x0b\x46ormerIdent\x12\r\n\x05ident\x18\x01 \x01(\t\x12\x0e\n\x06\x65ntity\x18\x02 \x01(\x06\"\x87\x01\n\x0bLiveAdvance\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x12\n\ninstant_ms\x18\x03 \x01(\x12\x12\x11\n\texcised_t\x18\x04 \x01(\x04\x12\x16\n\x0eschema_on_read\x18\x05 \x01(\x08\x12\x13\n\x0b\x66ingerprint\x18\x06 \x01(\x0c\"\xbf\x02\n\nLiveChange\x12\n\n\x02id\x18\x01 \x01(\x04\x12\r\n\x05reset\x18\x02 \x01(\x08\x12\'\n\x06header\x18\x03 \x01(\x0b\x32\x17.annals.v1.ResultHeader\x12\"\n\x07splices\x18\x04 \x03(\x0b\x32\x11.annals.v1.Splice\x12\x1e\n\x04rows\x18\x05 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\x0c\n\x04left\x18\x06 \x03(\x06\x12#\n\tretracted\x18\x07 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\"\n\x08\x61sserted\x18\x08 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\r\n\x05\x65rror\x18\t \x01(\x0c\x12\r\n\x05\x65nded\x18\n \x01(\x08\x12\x14\n\x0cresume_token\x18\x0b \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x0c \x01(\x0cJ\x04\x08\r\x10\x0eR\x08warnings\"7\n\x06Splice\x12\n\n\x02\x61t\x18\x01 \x01(\r\x12\x0f\n\x07removed\x18\x02 \x01(\r\x12\x10\n\x08inserted\x18\x03 \x01(\r\"\x83\x01\n\x0bLiveOutcome\x12\r\n\x05tx_id\x18\x01 \x01(\x0c\x12\x31\n\tcommitted\x18\x02 \x01(\x0b\x32\x1c.annals.v1.TransactionReportH\x00\x12\x12\n\x08rejected\x18\x03 \x01(\x0cH\x00\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\x0c\x42\t\n\x07outcome\"q\n\rFollowRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x14\n\x07\x61\x66ter_t\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x12\n\nrow_format\x18\x03 \x01(\rB\n\n\x08_after_t\"Z\n\x0e\x46ollowResponse\x12 \n\x06\x64\x61toms\x18\x01 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\x11\n\tthrough_t\x18\x02 \x01(\x04\x12\x13\n\x0bincarnation\x18\x03 \x01(\x0c\"w\n\x1a\x45xplainSubscriptionRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12-\n\x0csubscription\x18\x02 \x01(\x0b\x32\x17.annals.v1.Subscription\"_\n\x1b\x45xplainSubscriptionResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\t2\xf1\x01\n\x0bLiveService\x12;\n\x04Live\x12\x16.annals.v1.LiveRequest\x1a\x17.annals.v1.LiveResponse(\x01\x30\x01\x12?\n\x06\x46ollow\x12\x18.annals.v1.FollowRequest\x1a\x19.annals.v1.FollowResponse0\x01\x12\x64\n\x13\x45xplainSubscription\x12%.annals.v1.ExplainSubscriptionRequest\x1a&.annals.v1.ExplainSubscriptionResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,44 +35,44 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'annalsdb._proto.live_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
-  _globals['_LIVEREQUEST']._serialized_start=129
-  _globals['_LIVEREQUEST']._serialized_end=327
-  _globals['_LIVEOPEN']._serialized_start=330
-  _globals['_LIVEOPEN']._serialized_end=508
-  _globals['_HISTORYPOINT']._serialized_start=510
-  _globals['_HISTORYPOINT']._serialized_end=576
-  _globals['_SUBSCRIPTION']._serialized_start=579
-  _globals['_SUBSCRIPTION']._serialized_end=753
-  _globals['_LIVEQUERY']._serialized_start=755
-  _globals['_LIVEQUERY']._serialized_end=820
-  _globals['_LIVEPULL']._serialized_start=822
-  _globals['_LIVEPULL']._serialized_end=889
-  _globals['_LIVESCOPE']._serialized_start=891
-  _globals['_LIVESCOPE']._serialized_end=973
-  _globals['_LIVETRANSACTION']._serialized_start=976
-  _globals['_LIVETRANSACTION']._serialized_end=1108
-  _globals['_LIVERESPONSE']._serialized_start=1111
-  _globals['_LIVERESPONSE']._serialized_end=1329
-  _globals['_FORMERIDENTS']._serialized_start=1331
-  _globals['_FORMERIDENTS']._serialized_end=1385
-  _globals['_FORMERIDENT']._serialized_start=1387
-  _globals['_FORMERIDENT']._serialized_end=1431
-  _globals['_LIVEADVANCE']._serialized_start=1434
-  _globals['_LIVEADVANCE']._serialized_end=1569
-  _globals['_LIVECHANGE']._serialized_start=1572
-  _globals['_LIVECHANGE']._serialized_end=1919
-  _globals['_SPLICE']._serialized_start=1921
-  _globals['_SPLICE']._serialized_end=1976
-  _globals['_LIVEOUTCOME']._serialized_start=1979
-  _globals['_LIVEOUTCOME']._serialized_end=2110
-  _globals['_FOLLOWREQUEST']._serialized_start=2112
-  _globals['_FOLLOWREQUEST']._serialized_end=2225
-  _globals['_FOLLOWRESPONSE']._serialized_start=2227
-  _globals['_FOLLOWRESPONSE']._serialized_end=2317
-  _globals['_EXPLAINSUBSCRIPTIONREQUEST']._serialized_start=2319
-  _globals['_EXPLAINSUBSCRIPTIONREQUEST']._serialized_end=2438
-  _globals['_EXPLAINSUBSCRIPTIONRESPONSE']._serialized_start=2440
-  _globals['_EXPLAINSUBSCRIPTIONRESPONSE']._serialized_end=2535
-  _globals['_LIVESERVICE']._serialized_start=2538
-  _globals['_LIVESERVICE']._serialized_end=2779
+  _globals['_LIVEREQUEST']._serialized_start=106
+  _globals['_LIVEREQUEST']._serialized_end=304
+  _globals['_LIVEOPEN']._serialized_start=307
+  _globals['_LIVEOPEN']._serialized_end=485
+  _globals['_HISTORYPOINT']._serialized_start=487
+  _globals['_HISTORYPOINT']._serialized_end=553
+  _globals['_SUBSCRIPTION']._serialized_start=556
+  _globals['_SUBSCRIPTION']._serialized_end=730
+  _globals['_LIVEQUERY']._serialized_start=732
+  _globals['_LIVEQUERY']._serialized_end=797
+  _globals['_LIVEPULL']._serialized_start=799
+  _globals['_LIVEPULL']._serialized_end=866
+  _globals['_LIVESCOPE']._serialized_start=868
+  _globals['_LIVESCOPE']._serialized_end=950
+  _globals['_LIVETRANSACTION']._serialized_start=953
+  _globals['_LIVETRANSACTION']._serialized_end=1085
+  _globals['_LIVERESPONSE']._serialized_start=1088
+  _globals['_LIVERESPONSE']._serialized_end=1306
+  _globals['_FORMERIDENTS']._serialized_start=1308
+  _globals['_FORMERIDENTS']._serialized_end=1362
+  _globals['_FORMERIDENT']._serialized_start=1364
+  _globals['_FORMERIDENT']._serialized_end=1408
+  _globals['_LIVEADVANCE']._serialized_start=1411
+  _globals['_LIVEADVANCE']._serialized_end=1546
+  _globals['_LIVECHANGE']._serialized_start=1549
+  _globals['_LIVECHANGE']._serialized_end=1868
+  _globals['_SPLICE']._serialized_start=1870
+  _globals['_SPLICE']._serialized_end=1925
+  _globals['_LIVEOUTCOME']._serialized_start=1928
+  _globals['_LIVEOUTCOME']._serialized_end=2059
+  _globals['_FOLLOWREQUEST']._serialized_start=2061
+  _globals['_FOLLOWREQUEST']._serialized_end=2174
+  _globals['_FOLLOWRESPONSE']._serialized_start=2176
+  _globals['_FOLLOWRESPONSE']._serialized_end=2266
+  _globals['_EXPLAINSUBSCRIPTIONREQUEST']._serialized_start=2268
+  _globals['_EXPLAINSUBSCRIPTIONREQUEST']._serialized_end=2387
+  _globals['_EXPLAINSUBSCRIPTIONRESPONSE']._serialized_start=2389
+  _globals['_EXPLAINSUBSCRIPTIONRESPONSE']._serialized_end=2484
+  _globals['_LIVESERVICE']._serialized_start=2487
+  _globals['_LIVESERVICE']._serialized_end=2728
 # @@protoc_insertion_point(module_scope)

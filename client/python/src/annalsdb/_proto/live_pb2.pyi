@@ -1,5 +1,4 @@
 from annalsdb._proto import common_pb2 as _common_pb2
-from annalsdb._proto import error_pb2 as _error_pb2
 from annalsdb._proto import query_pb2 as _query_pb2
 from annalsdb._proto import value_pb2 as _value_pb2
 from google.protobuf.internal import containers as _containers
@@ -151,7 +150,7 @@ class LiveAdvance(_message.Message):
     def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ..., fingerprint: _Optional[bytes] = ...) -> None: ...
 
 class LiveChange(_message.Message):
-    __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token", "digest", "warnings")
+    __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token", "digest")
     ID_FIELD_NUMBER: _ClassVar[int]
     RESET_FIELD_NUMBER: _ClassVar[int]
     HEADER_FIELD_NUMBER: _ClassVar[int]
@@ -164,7 +163,6 @@ class LiveChange(_message.Message):
     ENDED_FIELD_NUMBER: _ClassVar[int]
     RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
-    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     id: int
     reset: bool
     header: _common_pb2.ResultHeader
@@ -177,8 +175,7 @@ class LiveChange(_message.Message):
     ended: bool
     resume_token: bytes
     digest: bytes
-    warnings: _containers.RepeatedCompositeFieldContainer[_error_pb2.WarningDetail]
-    def __init__(self, id: _Optional[int] = ..., reset: _Optional[bool] = ..., header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., splices: _Optional[_Iterable[_Union[Splice, _Mapping]]] = ..., rows: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ..., retracted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., asserted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., error: _Optional[bytes] = ..., ended: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., digest: _Optional[bytes] = ..., warnings: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., reset: _Optional[bool] = ..., header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., splices: _Optional[_Iterable[_Union[Splice, _Mapping]]] = ..., rows: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ..., retracted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., asserted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., error: _Optional[bytes] = ..., ended: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class Splice(_message.Message):
     __slots__ = ("at", "removed", "inserted")

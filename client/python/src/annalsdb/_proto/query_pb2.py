@@ -23,11 +23,10 @@ _sym_db = _symbol_database.Default()
 
 
 from annalsdb._proto import common_pb2 as annals_dot_v1_dot_common__pb2
-from annalsdb._proto import error_pb2 as annals_dot_v1_dot_error__pb2
 from annalsdb._proto import value_pb2 as annals_dot_v1_dot_value__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x15\x61nnals/v1/query.proto\x12\tannals.v1\x1a\x16\x61nnals/v1/common.proto\x1a\x15\x61nnals/v1/error.proto\x1a\x15\x61nnals/v1/value.proto\"\xbd\x01\n\x0cQueryRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\r\n\x05query\x18\x02 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x03 \x03(\t\x12)\n\x07options\x18\x04 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12%\n\x06inputs\x18\x05 \x03(\x0b\x32\x15.annals.v1.QueryInput\x12\x12\n\npositional\x18\x06 \x01(\x08\"\x97\x01\n\nQueryInput\x12!\n\x05value\x18\x01 \x01(\x0b\x32\x10.annals.v1.ValueH\x00\x12,\n\x08\x64\x61tabase\x18\x02 \x01(\x0b\x32\x18.annals.v1.DatabaseValueH\x00\x12 \n\x04rows\x18\x03 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12\r\n\x03\x65\x64n\x18\x04 \x01(\tH\x00\x42\x07\n\x05input\"\x95\x01\n\rQueryResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xcc\x01\n\x10ReadChunkRequest\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x17.annals.v1.QueryRequestH\x00\x12*\n\x06\x64\x61toms\x18\x02 \x01(\x0b\x32\x18.annals.v1.DatomsRequestH\x00\x12$\n\x03log\x18\x03 \x01(\x0b\x32\x15.annals.v1.LogRequestH\x00\x12\x31\n\nindex_pull\x18\x04 \x01(\x0b\x32\x1b.annals.v1.IndexPullRequestH\x00\x42\t\n\x07request\"\x88\x01\n\x11ReadChunkResponse\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeader\x12\x1f\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.Chunk\x12)\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailer\"\xc7\x01\n\x0bReadRequest\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x17.annals.v1.QueryRequestH\x00\x12*\n\x06\x64\x61toms\x18\x02 \x01(\x0b\x32\x18.annals.v1.DatomsRequestH\x00\x12$\n\x03log\x18\x03 \x01(\x0b\x32\x15.annals.v1.LogRequestH\x00\x12\x31\n\nindex_pull\x18\x04 \x01(\x0b\x32\x1b.annals.v1.IndexPullRequestH\x00\x42\t\n\x07request\"\x94\x01\n\x0cReadResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"I\n\x0e\x45xplainRequest\x12&\n\x05query\x18\x01 \x01(\x0b\x32\x17.annals.v1.QueryRequest\x12\x0f\n\x07\x61nalyze\x18\x02 \x01(\x08\"S\n\x0f\x45xplainResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\t\"\xb1\x01\n\x0bPullRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12\x10\n\x08\x65ntities\x18\x03 \x03(\t\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\x12)\n\x0b\x65ntity_refs\x18\x05 \x03(\x0b\x32\x14.annals.v1.EntityRef\x12\x14\n\x0c\x61nswer_bytes\x18\x06 \x01(\r\"\x9d\x01\n\x0cPullResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12 \n\x06values\x18\x03 \x03(\x0b\x32\x10.annals.v1.Value\x12\x19\n\x11transaction_token\x18\x04 \x01(\x0c\x12*\n\x08warnings\x18\x05 \x03(\x0b\x32\x18.annals.v1.WarningDetail\"h\n\x10SpeculateRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\x12\x14\n\x0c\x61nswer_bytes\x18\x03 \x01(\r\"\x83\x01\n\x11SpeculateResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12-\n\x07reports\x18\x03 \x03(\x0b\x32\x1c.annals.v1.TransactionReport\x12\x19\n\x11transaction_token\x18\x04 \x01(\x0c\"\xf0\x01\n\rDatomsRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12#\n\x05index\x18\x02 \x01(\x0e\x32\x14.annals.v1.IndexKind\x12#\n\x04mode\x18\x03 \x01(\x0e\x32\x15.annals.v1.DatomsMode\x12\x12\n\ncomponents\x18\x04 \x03(\t\x12)\n\x07options\x18\x05 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12*\n\x10\x63omponent_values\x18\x06 \x03(\x0b\x32\x10.annals.v1.Value\"\x96\x01\n\x0e\x44\x61tomsResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xf1\x01\n\nLogRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\"\n\x04\x66rom\x18\x02 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12 \n\x02to\x18\x03 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12)\n\x07options\x18\x04 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12#\n\x05start\x18\x05 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12!\n\x03\x65nd\x18\x06 \x01(\x0b\x32\x14.annals.v1.TimePoint\"\x93\x01\n\x0bLogResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xe8\x01\n\x10IndexPullRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12#\n\x05index\x18\x02 \x01(\x0e\x32\x14.annals.v1.IndexKind\x12\x10\n\x08selector\x18\x03 \x01(\t\x12\r\n\x05start\x18\x04 \x03(\t\x12\x0f\n\x07reverse\x18\x05 \x01(\x08\x12)\n\x07options\x18\x06 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12&\n\x0cstart_values\x18\x07 \x03(\x0b\x32\x10.annals.v1.Value\"\x99\x01\n\x11IndexPullResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xb0\x01\n\rEntityRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x10\n\x08\x65ntities\x18\x02 \x03(\t\x12\x0c\n\x04keys\x18\x03 \x03(\t\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\x12)\n\x0b\x65ntity_refs\x18\x05 \x03(\x0b\x32\x14.annals.v1.EntityRef\x12\x14\n\x0c\x61nswer_bytes\x18\x06 \x01(\r\"s\n\x0e\x45ntityResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12 \n\x06values\x18\x03 \x03(\x0b\x32\x10.annals.v1.Value\x12\x19\n\x11transaction_token\x18\x04 \x01(\x0c\"P\n\x0e\x44\x62StatsRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\"\x87\x01\n\x0f\x44\x62StatsResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x0e\n\x06\x64\x61toms\x18\x03 \x01(\x04\x12\x0f\n\x07\x63urrent\x18\x04 \x01(\x04\x12-\n\nattributes\x18\x05 \x03(\x0b\x32\x19.annals.v1.AttributeStats\"b\n\x0e\x41ttributeStats\x12\r\n\x05ident\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x61toms\x18\x02 \x01(\x04\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x04\x12\x10\n\x08\x65ntities\x18\x04 \x01(\x04\x12\x0e\n\x06values\x18\x05 \x01(\x04*{\n\tIndexKind\x12\x1a\n\x16INDEX_KIND_UNSPECIFIED\x10\x00\x12\x13\n\x0fINDEX_KIND_EAVT\x10\x01\x12\x13\n\x0fINDEX_KIND_AEVT\x10\x02\x12\x13\n\x0fINDEX_KIND_AVET\x10\x03\x12\x13\n\x0fINDEX_KIND_VAET\x10\x04*\x8c\x01\n\nDatomsMode\x12\x1b\n\x17\x44\x41TOMS_MODE_UNSPECIFIED\x10\x00\x12\x16\n\x12\x44\x41TOMS_MODE_DATOMS\x10\x01\x12\x14\n\x10\x44\x41TOMS_MODE_SEEK\x10\x02\x12\x15\n\x11\x44\x41TOMS_MODE_RANGE\x10\x03\x12\x1c\n\x18\x44\x41TOMS_MODE_REVERSE_SEEK\x10\x04\x32\xd6\x05\n\x0cQueryService\x12<\n\x05Query\x12\x17.annals.v1.QueryRequest\x1a\x18.annals.v1.QueryResponse0\x01\x12\x46\n\tReadChunk\x12\x1b.annals.v1.ReadChunkRequest\x1a\x1c.annals.v1.ReadChunkResponse\x12\x39\n\x04Read\x12\x16.annals.v1.ReadRequest\x1a\x17.annals.v1.ReadResponse0\x01\x12@\n\x07\x45xplain\x12\x19.annals.v1.ExplainRequest\x1a\x1a.annals.v1.ExplainResponse\x12\x37\n\x04Pull\x12\x16.annals.v1.PullRequest\x1a\x17.annals.v1.PullResponse\x12\x46\n\tSpeculate\x12\x1b.annals.v1.SpeculateRequest\x1a\x1c.annals.v1.SpeculateResponse\x12?\n\x06\x44\x61toms\x12\x18.annals.v1.DatomsRequest\x1a\x19.annals.v1.DatomsResponse0\x01\x12\x36\n\x03Log\x12\x15.annals.v1.LogRequest\x1a\x16.annals.v1.LogResponse0\x01\x12H\n\tIndexPull\x12\x1b.annals.v1.IndexPullRequest\x1a\x1c.annals.v1.IndexPullResponse0\x01\x12=\n\x06\x45ntity\x12\x18.annals.v1.EntityRequest\x1a\x19.annals.v1.EntityResponse\x12@\n\x07\x44\x62Stats\x12\x19.annals.v1.DbStatsRequest\x1a\x1a.annals.v1.DbStatsResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x15\x61nnals/v1/query.proto\x12\tannals.v1\x1a\x16\x61nnals/v1/common.proto\x1a\x15\x61nnals/v1/value.proto\"\xbd\x01\n\x0cQueryRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\r\n\x05query\x18\x02 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x03 \x03(\t\x12)\n\x07options\x18\x04 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12%\n\x06inputs\x18\x05 \x03(\x0b\x32\x15.annals.v1.QueryInput\x12\x12\n\npositional\x18\x06 \x01(\x08\"\x97\x01\n\nQueryInput\x12!\n\x05value\x18\x01 \x01(\x0b\x32\x10.annals.v1.ValueH\x00\x12,\n\x08\x64\x61tabase\x18\x02 \x01(\x0b\x32\x18.annals.v1.DatabaseValueH\x00\x12 \n\x04rows\x18\x03 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12\r\n\x03\x65\x64n\x18\x04 \x01(\tH\x00\x42\x07\n\x05input\"\x95\x01\n\rQueryResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xcc\x01\n\x10ReadChunkRequest\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x17.annals.v1.QueryRequestH\x00\x12*\n\x06\x64\x61toms\x18\x02 \x01(\x0b\x32\x18.annals.v1.DatomsRequestH\x00\x12$\n\x03log\x18\x03 \x01(\x0b\x32\x15.annals.v1.LogRequestH\x00\x12\x31\n\nindex_pull\x18\x04 \x01(\x0b\x32\x1b.annals.v1.IndexPullRequestH\x00\x42\t\n\x07request\"\x88\x01\n\x11ReadChunkResponse\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeader\x12\x1f\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.Chunk\x12)\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailer\"\xc7\x01\n\x0bReadRequest\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x17.annals.v1.QueryRequestH\x00\x12*\n\x06\x64\x61toms\x18\x02 \x01(\x0b\x32\x18.annals.v1.DatomsRequestH\x00\x12$\n\x03log\x18\x03 \x01(\x0b\x32\x15.annals.v1.LogRequestH\x00\x12\x31\n\nindex_pull\x18\x04 \x01(\x0b\x32\x1b.annals.v1.IndexPullRequestH\x00\x42\t\n\x07request\"\x94\x01\n\x0cReadResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"I\n\x0e\x45xplainRequest\x12&\n\x05query\x18\x01 \x01(\x0b\x32\x17.annals.v1.QueryRequest\x12\x0f\n\x07\x61nalyze\x18\x02 \x01(\x08\"S\n\x0f\x45xplainResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\t\"\xb1\x01\n\x0bPullRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12\x10\n\x08\x65ntities\x18\x03 \x03(\t\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\x12)\n\x0b\x65ntity_refs\x18\x05 \x03(\x0b\x32\x14.annals.v1.EntityRef\x12\x14\n\x0c\x61nswer_bytes\x18\x06 \x01(\r\"\x81\x01\n\x0cPullResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12 \n\x06values\x18\x03 \x03(\x0b\x32\x10.annals.v1.Value\x12\x19\n\x11transaction_token\x18\x04 \x01(\x0cJ\x04\x08\x05\x10\x06R\x08warnings\"h\n\x10SpeculateRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\x12\x14\n\x0c\x61nswer_bytes\x18\x03 \x01(\r\"\x83\x01\n\x11SpeculateResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12-\n\x07reports\x18\x03 \x03(\x0b\x32\x1c.annals.v1.TransactionReport\x12\x19\n\x11transaction_token\x18\x04 \x01(\x0c\"\xf0\x01\n\rDatomsRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12#\n\x05index\x18\x02 \x01(\x0e\x32\x14.annals.v1.IndexKind\x12#\n\x04mode\x18\x03 \x01(\x0e\x32\x15.annals.v1.DatomsMode\x12\x12\n\ncomponents\x18\x04 \x03(\t\x12)\n\x07options\x18\x05 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12*\n\x10\x63omponent_values\x18\x06 \x03(\x0b\x32\x10.annals.v1.Value\"\x96\x01\n\x0e\x44\x61tomsResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xf1\x01\n\nLogRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\"\n\x04\x66rom\x18\x02 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12 \n\x02to\x18\x03 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12)\n\x07options\x18\x04 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12#\n\x05start\x18\x05 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12!\n\x03\x65nd\x18\x06 \x01(\x0b\x32\x14.annals.v1.TimePoint\"\x93\x01\n\x0bLogResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xe8\x01\n\x10IndexPullRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12#\n\x05index\x18\x02 \x01(\x0e\x32\x14.annals.v1.IndexKind\x12\x10\n\x08selector\x18\x03 \x01(\t\x12\r\n\x05start\x18\x04 \x03(\t\x12\x0f\n\x07reverse\x18\x05 \x01(\x08\x12)\n\x07options\x18\x06 \x01(\x0b\x32\x18.annals.v1.StreamOptions\x12&\n\x0cstart_values\x18\x07 \x03(\x0b\x32\x10.annals.v1.Value\"\x99\x01\n\x11IndexPullResponse\x12)\n\x06header\x18\x01 \x01(\x0b\x32\x17.annals.v1.ResultHeaderH\x00\x12!\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x10.annals.v1.ChunkH\x00\x12+\n\x07trailer\x18\x03 \x01(\x0b\x32\x18.annals.v1.ResultTrailerH\x00\x42\t\n\x07message\"\xb0\x01\n\rEntityRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x10\n\x08\x65ntities\x18\x02 \x03(\t\x12\x0c\n\x04keys\x18\x03 \x03(\t\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\x12)\n\x0b\x65ntity_refs\x18\x05 \x03(\x0b\x32\x14.annals.v1.EntityRef\x12\x14\n\x0c\x61nswer_bytes\x18\x06 \x01(\r\"s\n\x0e\x45ntityResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12 \n\x06values\x18\x03 \x03(\x0b\x32\x10.annals.v1.Value\x12\x19\n\x11transaction_token\x18\x04 \x01(\x0c\"P\n\x0e\x44\x62StatsRequest\x12*\n\x08\x64\x61tabase\x18\x01 \x01(\x0b\x32\x18.annals.v1.DatabaseValue\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\"\x87\x01\n\x0f\x44\x62StatsResponse\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x02 \x01(\x04\x12\x0e\n\x06\x64\x61toms\x18\x03 \x01(\x04\x12\x0f\n\x07\x63urrent\x18\x04 \x01(\x04\x12-\n\nattributes\x18\x05 \x03(\x0b\x32\x19.annals.v1.AttributeStats\"b\n\x0e\x41ttributeStats\x12\r\n\x05ident\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x61toms\x18\x02 \x01(\x04\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x04\x12\x10\n\x08\x65ntities\x18\x04 \x01(\x04\x12\x0e\n\x06values\x18\x05 \x01(\x04*{\n\tIndexKind\x12\x1a\n\x16INDEX_KIND_UNSPECIFIED\x10\x00\x12\x13\n\x0fINDEX_KIND_EAVT\x10\x01\x12\x13\n\x0fINDEX_KIND_AEVT\x10\x02\x12\x13\n\x0fINDEX_KIND_AVET\x10\x03\x12\x13\n\x0fINDEX_KIND_VAET\x10\x04*\x8c\x01\n\nDatomsMode\x12\x1b\n\x17\x44\x41TOMS_MODE_UNSPECIFIED\x10\x00\x12\x16\n\x12\x44\x41TOMS_MODE_DATOMS\x10\x01\x12\x14\n\x10\x44\x41TOMS_MODE_SEEK\x10\x02\x12\x15\n\x11\x44\x41TOMS_MODE_RANGE\x10\x03\x12\x1c\n\x18\x44\x41TOMS_MODE_REVERSE_SEEK\x10\x04\x32\xd6\x05\n\x0cQueryService\x12<\n\x05Query\x12\x17.annals.v1.QueryRequest\x1a\x18.annals.v1.QueryResponse0\x01\x12\x46\n\tReadChunk\x12\x1b.annals.v1.ReadChunkRequest\x1a\x1c.annals.v1.ReadChunkResponse\x12\x39\n\x04Read\x12\x16.annals.v1.ReadRequest\x1a\x17.annals.v1.ReadResponse0\x01\x12@\n\x07\x45xplain\x12\x19.annals.v1.ExplainRequest\x1a\x1a.annals.v1.ExplainResponse\x12\x37\n\x04Pull\x12\x16.annals.v1.PullRequest\x1a\x17.annals.v1.PullResponse\x12\x46\n\tSpeculate\x12\x1b.annals.v1.SpeculateRequest\x1a\x1c.annals.v1.SpeculateResponse\x12?\n\x06\x44\x61toms\x12\x18.annals.v1.DatomsRequest\x1a\x19.annals.v1.DatomsResponse0\x01\x12\x36\n\x03Log\x12\x15.annals.v1.LogRequest\x1a\x16.annals.v1.LogResponse0\x01\x12H\n\tIndexPull\x12\x1b.annals.v1.IndexPullRequest\x1a\x1c.annals.v1.IndexPullResponse0\x01\x12=\n\x06\x45ntity\x12\x18.annals.v1.EntityRequest\x1a\x19.annals.v1.EntityResponse\x12@\n\x07\x44\x62Stats\x12\x19.annals.v1.DbStatsRequest\x1a\x1a.annals.v1.DbStatsResponseB!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,58 +34,58 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'annalsdb._proto.query_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
-  _globals['_INDEXKIND']._serialized_start=3840
-  _globals['_INDEXKIND']._serialized_end=3963
-  _globals['_DATOMSMODE']._serialized_start=3966
-  _globals['_DATOMSMODE']._serialized_end=4106
-  _globals['_QUERYREQUEST']._serialized_start=107
-  _globals['_QUERYREQUEST']._serialized_end=296
-  _globals['_QUERYINPUT']._serialized_start=299
-  _globals['_QUERYINPUT']._serialized_end=450
-  _globals['_QUERYRESPONSE']._serialized_start=453
-  _globals['_QUERYRESPONSE']._serialized_end=602
-  _globals['_READCHUNKREQUEST']._serialized_start=605
-  _globals['_READCHUNKREQUEST']._serialized_end=809
-  _globals['_READCHUNKRESPONSE']._serialized_start=812
-  _globals['_READCHUNKRESPONSE']._serialized_end=948
-  _globals['_READREQUEST']._serialized_start=951
-  _globals['_READREQUEST']._serialized_end=1150
-  _globals['_READRESPONSE']._serialized_start=1153
-  _globals['_READRESPONSE']._serialized_end=1301
-  _globals['_EXPLAINREQUEST']._serialized_start=1303
-  _globals['_EXPLAINREQUEST']._serialized_end=1376
-  _globals['_EXPLAINRESPONSE']._serialized_start=1378
-  _globals['_EXPLAINRESPONSE']._serialized_end=1461
-  _globals['_PULLREQUEST']._serialized_start=1464
-  _globals['_PULLREQUEST']._serialized_end=1641
-  _globals['_PULLRESPONSE']._serialized_start=1644
-  _globals['_PULLRESPONSE']._serialized_end=1801
-  _globals['_SPECULATEREQUEST']._serialized_start=1803
-  _globals['_SPECULATEREQUEST']._serialized_end=1907
-  _globals['_SPECULATERESPONSE']._serialized_start=1910
-  _globals['_SPECULATERESPONSE']._serialized_end=2041
-  _globals['_DATOMSREQUEST']._serialized_start=2044
-  _globals['_DATOMSREQUEST']._serialized_end=2284
-  _globals['_DATOMSRESPONSE']._serialized_start=2287
-  _globals['_DATOMSRESPONSE']._serialized_end=2437
-  _globals['_LOGREQUEST']._serialized_start=2440
-  _globals['_LOGREQUEST']._serialized_end=2681
-  _globals['_LOGRESPONSE']._serialized_start=2684
-  _globals['_LOGRESPONSE']._serialized_end=2831
-  _globals['_INDEXPULLREQUEST']._serialized_start=2834
-  _globals['_INDEXPULLREQUEST']._serialized_end=3066
-  _globals['_INDEXPULLRESPONSE']._serialized_start=3069
-  _globals['_INDEXPULLRESPONSE']._serialized_end=3222
-  _globals['_ENTITYREQUEST']._serialized_start=3225
-  _globals['_ENTITYREQUEST']._serialized_end=3401
-  _globals['_ENTITYRESPONSE']._serialized_start=3403
-  _globals['_ENTITYRESPONSE']._serialized_end=3518
-  _globals['_DBSTATSREQUEST']._serialized_start=3520
-  _globals['_DBSTATSREQUEST']._serialized_end=3600
-  _globals['_DBSTATSRESPONSE']._serialized_start=3603
-  _globals['_DBSTATSRESPONSE']._serialized_end=3738
-  _globals['_ATTRIBUTESTATS']._serialized_start=3740
-  _globals['_ATTRIBUTESTATS']._serialized_end=3838
-  _globals['_QUERYSERVICE']._serialized_start=4109
-  _globals['_QUERYSERVICE']._serialized_end=4835
+  _globals['_INDEXKIND']._serialized_start=3789
+  _globals['_INDEXKIND']._serialized_end=3912
+  _globals['_DATOMSMODE']._serialized_start=3915
+  _globals['_DATOMSMODE']._serialized_end=4055
+  _globals['_QUERYREQUEST']._serialized_start=84
+  _globals['_QUERYREQUEST']._serialized_end=273
+  _globals['_QUERYINPUT']._serialized_start=276
+  _globals['_QUERYINPUT']._serialized_end=427
+  _globals['_QUERYRESPONSE']._serialized_start=430
+  _globals['_QUERYRESPONSE']._serialized_end=579
+  _globals['_READCHUNKREQUEST']._serialized_start=582
+  _globals['_READCHUNKREQUEST']._serialized_end=786
+  _globals['_READCHUNKRESPONSE']._serialized_start=789
+  _globals['_READCHUNKRESPONSE']._serialized_end=925
+  _globals['_READREQUEST']._serialized_start=928
+  _globals['_READREQUEST']._serialized_end=1127
+  _globals['_READRESPONSE']._serialized_start=1130
+  _globals['_READRESPONSE']._serialized_end=1278
+  _globals['_EXPLAINREQUEST']._serialized_start=1280
+  _globals['_EXPLAINREQUEST']._serialized_end=1353
+  _globals['_EXPLAINRESPONSE']._serialized_start=1355
+  _globals['_EXPLAINRESPONSE']._serialized_end=1438
+  _globals['_PULLREQUEST']._serialized_start=1441
+  _globals['_PULLREQUEST']._serialized_end=1618
+  _globals['_PULLRESPONSE']._serialized_start=1621
+  _globals['_PULLRESPONSE']._serialized_end=1750
+  _globals['_SPECULATEREQUEST']._serialized_start=1752
+  _globals['_SPECULATEREQUEST']._serialized_end=1856
+  _globals['_SPECULATERESPONSE']._serialized_start=1859
+  _globals['_SPECULATERESPONSE']._serialized_end=1990
+  _globals['_DATOMSREQUEST']._serialized_start=1993
+  _globals['_DATOMSREQUEST']._serialized_end=2233
+  _globals['_DATOMSRESPONSE']._serialized_start=2236
+  _globals['_DATOMSRESPONSE']._serialized_end=2386
+  _globals['_LOGREQUEST']._serialized_start=2389
+  _globals['_LOGREQUEST']._serialized_end=2630
+  _globals['_LOGRESPONSE']._serialized_start=2633
+  _globals['_LOGRESPONSE']._serialized_end=2780
+  _globals['_INDEXPULLREQUEST']._serialized_start=2783
+  _globals['_INDEXPULLREQUEST']._serialized_end=3015
+  _globals['_INDEXPULLRESPONSE']._serialized_start=3018
+  _globals['_INDEXPULLRESPONSE']._serialized_end=3171
+  _globals['_ENTITYREQUEST']._serialized_start=3174
+  _globals['_ENTITYREQUEST']._serialized_end=3350
+  _globals['_ENTITYRESPONSE']._serialized_start=3352
+  _globals['_ENTITYRESPONSE']._serialized_end=3467
+  _globals['_DBSTATSREQUEST']._serialized_start=3469
+  _globals['_DBSTATSREQUEST']._serialized_end=3549
+  _globals['_DBSTATSRESPONSE']._serialized_start=3552
+  _globals['_DBSTATSRESPONSE']._serialized_end=3687
+  _globals['_ATTRIBUTESTATS']._serialized_start=3689
+  _globals['_ATTRIBUTESTATS']._serialized_end=3787
+  _globals['_QUERYSERVICE']._serialized_start=4058
+  _globals['_QUERYSERVICE']._serialized_end=4784
 # @@protoc_insertion_point(module_scope)

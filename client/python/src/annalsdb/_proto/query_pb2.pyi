@@ -1,5 +1,4 @@
 from annalsdb._proto import common_pb2 as _common_pb2
-from annalsdb._proto import error_pb2 as _error_pb2
 from annalsdb._proto import value_pb2 as _value_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -155,18 +154,16 @@ class PullRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., pattern: _Optional[str] = ..., entities: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., entity_refs: _Optional[_Iterable[_Union[_common_pb2.EntityRef, _Mapping]]] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class PullResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "values", "transaction_token", "warnings")
+    __slots__ = ("incarnation", "basis_t", "values", "transaction_token")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
-    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     values: _containers.RepeatedCompositeFieldContainer[_value_pb2.Value]
     transaction_token: bytes
-    warnings: _containers.RepeatedCompositeFieldContainer[_error_pb2.WarningDetail]
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ..., warnings: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
 
 class SpeculateRequest(_message.Message):
     __slots__ = ("database", "timeout_ms", "answer_bytes")

@@ -22,10 +22,9 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
-from annalsdb._proto import error_pb2 as annals_dot_v1_dot_error__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x15\x61nnals/v1/value.proto\x12\tannals.v1\x1a\x15\x61nnals/v1/error.proto\"\xe9\x05\n\x05Value\x12\x16\n\x0cstring_value\x18\x01 \x01(\tH\x00\x12\x17\n\rkeyword_value\x18\x02 \x01(\tH\x00\x12\x16\n\x0csymbol_value\x18\x03 \x01(\tH\x00\x12\x17\n\rboolean_value\x18\x04 \x01(\x08H\x00\x12\x14\n\nlong_value\x18\x05 \x01(\x12H\x00\x12\x16\n\x0c\x62igint_value\x18\x06 \x01(\tH\x00\x12\x16\n\x0c\x64ouble_value\x18\x07 \x01(\x01H\x00\x12\x15\n\x0b\x66loat_value\x18\x08 \x01(\x02H\x00\x12\x16\n\x0c\x62igdec_value\x18\t \x01(\tH\x00\x12\x17\n\rinstant_value\x18\n \x01(\x12H\x00\x12\x14\n\nuuid_value\x18\x0b \x01(\x0cH\x00\x12\x13\n\turi_value\x18\x0c \x01(\tH\x00\x12\x15\n\x0b\x62ytes_value\x18\r \x01(\x0cH\x00\x12\x13\n\tref_value\x18\x0e \x01(\x06H\x00\x12+\n\x0btuple_value\x18\x0f \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12\x14\n\nchar_value\x18\x10 \x01(\rH\x00\x12*\n\nlist_value\x18\x11 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12,\n\x0cvector_value\x18\x12 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12)\n\tset_value\x18\x13 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12(\n\tmap_value\x18\x14 \x01(\x0b\x32\x13.annals.v1.ValueMapH\x00\x12.\n\x0ctagged_value\x18\x15 \x01(\x0b\x32\x16.annals.v1.TaggedValueH\x00\x12\x13\n\tedn_value\x18\x16 \x01(\tH\x00\x12\x13\n\tnil_value\x18\x17 \x01(\x08H\x00\x12\x16\n\x0cnumber_value\x18\x18 \x01(\x01H\x00\x12\x14\n\ntext_value\x18\x19 \x01(\tH\x00\x12\x17\n\rdecimal_value\x18\x1a \x01(\tH\x00\x42\x06\n\x04kind\"-\n\tValueList\x12 \n\x06values\x18\x01 \x03(\x0b\x32\x10.annals.v1.Value\"L\n\x08ValueMap\x12\x1e\n\x04keys\x18\x01 \x03(\x0b\x32\x10.annals.v1.Value\x12 \n\x06values\x18\x02 \x03(\x0b\x32\x10.annals.v1.Value\";\n\x0bTaggedValue\x12\x0b\n\x03tag\x18\x01 \x01(\t\x12\x1f\n\x05value\x18\x02 \x01(\x0b\x32\x10.annals.v1.Value\"\x93\x01\n\x05\x43hunk\x12\x11\n\trow_count\x18\x01 \x01(\r\x12\"\n\x07\x63olumns\x18\x02 \x03(\x0b\x32\x11.annals.v1.Column\x12\x14\n\x0cresume_token\x18\x03 \x01(\x0c\x12\x11\n\trows_sent\x18\x04 \x01(\x04\x12*\n\x08warnings\x18\x05 \x03(\x0b\x32\x18.annals.v1.WarningDetail\"\xca\x03\n\x06\x43olumn\x12$\n\x04refs\x18\x01 \x01(\x0b\x32\x14.annals.v1.RefColumnH\x00\x12&\n\x05longs\x18\x02 \x01(\x0b\x32\x15.annals.v1.LongColumnH\x00\x12,\n\x08instants\x18\x03 \x01(\x0b\x32\x18.annals.v1.InstantColumnH\x00\x12*\n\x07\x64oubles\x18\x04 \x01(\x0b\x32\x17.annals.v1.DoubleColumnH\x00\x12(\n\x06\x66loats\x18\x05 \x01(\x0b\x32\x16.annals.v1.FloatColumnH\x00\x12&\n\x05\x62ools\x18\x06 \x01(\x0b\x32\x15.annals.v1.BoolColumnH\x00\x12\x0f\n\x05uuids\x18\x07 \x01(\x0cH\x00\x12&\n\x05texts\x18\x08 \x01(\x0b\x32\x15.annals.v1.TextColumnH\x00\x12\x31\n\ndictionary\x18\t \x01(\x0b\x32\x1b.annals.v1.DictionaryColumnH\x00\x12&\n\x06values\x18\n \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12*\n\x07records\x18\x0b \x01(\x0b\x32\x17.annals.v1.RecordColumnH\x00\x42\x06\n\x04kind\"I\n\x0cRecordColumn\x12\x11\n\trow_count\x18\x01 \x01(\r\x12&\n\x06\x66ields\x18\x02 \x03(\x0b\x32\x16.annals.v1.RecordField\"N\n\x0bRecordField\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x06values\x18\x02 \x01(\x0b\x32\x11.annals.v1.Column\x12\x0f\n\x07present\x18\x03 \x03(\x08\"\x18\n\tRefColumn\x12\x0b\n\x03ids\x18\x01 \x03(\x06\"\x1c\n\nLongColumn\x12\x0e\n\x06values\x18\x01 \x03(\x12\"\x1f\n\rInstantColumn\x12\x0e\n\x06millis\x18\x01 \x03(\x10\"\x1e\n\x0c\x44oubleColumn\x12\x0e\n\x06values\x18\x01 \x03(\x01\"\x1d\n\x0b\x46loatColumn\x12\x0e\n\x06values\x18\x01 \x03(\x02\"\x1c\n\nBoolColumn\x12\x0e\n\x06values\x18\x01 \x03(\x08\"N\n\nTextColumn\x12!\n\x04kind\x18\x01 \x01(\x0e\x32\x13.annals.v1.TextKind\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x0f\n\x07lengths\x18\x03 \x03(\r\"I\n\x10\x44ictionaryColumn\x12&\n\x07\x65ntries\x18\x01 \x01(\x0b\x32\x15.annals.v1.TextColumn\x12\r\n\x05\x63odes\x18\x02 \x03(\r*\xbc\x01\n\x08TextKind\x12\x19\n\x15TEXT_KIND_UNSPECIFIED\x10\x00\x12\x14\n\x10TEXT_KIND_STRING\x10\x01\x12\x15\n\x11TEXT_KIND_KEYWORD\x10\x02\x12\x14\n\x10TEXT_KIND_SYMBOL\x10\x03\x12\x11\n\rTEXT_KIND_URI\x10\x04\x12\x14\n\x10TEXT_KIND_BIGINT\x10\x05\x12\x14\n\x10TEXT_KIND_BIGDEC\x10\x06\x12\x13\n\x0fTEXT_KIND_BYTES\x10\x07\x42!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x15\x61nnals/v1/value.proto\x12\tannals.v1\"\xe9\x05\n\x05Value\x12\x16\n\x0cstring_value\x18\x01 \x01(\tH\x00\x12\x17\n\rkeyword_value\x18\x02 \x01(\tH\x00\x12\x16\n\x0csymbol_value\x18\x03 \x01(\tH\x00\x12\x17\n\rboolean_value\x18\x04 \x01(\x08H\x00\x12\x14\n\nlong_value\x18\x05 \x01(\x12H\x00\x12\x16\n\x0c\x62igint_value\x18\x06 \x01(\tH\x00\x12\x16\n\x0c\x64ouble_value\x18\x07 \x01(\x01H\x00\x12\x15\n\x0b\x66loat_value\x18\x08 \x01(\x02H\x00\x12\x16\n\x0c\x62igdec_value\x18\t \x01(\tH\x00\x12\x17\n\rinstant_value\x18\n \x01(\x12H\x00\x12\x14\n\nuuid_value\x18\x0b \x01(\x0cH\x00\x12\x13\n\turi_value\x18\x0c \x01(\tH\x00\x12\x15\n\x0b\x62ytes_value\x18\r \x01(\x0cH\x00\x12\x13\n\tref_value\x18\x0e \x01(\x06H\x00\x12+\n\x0btuple_value\x18\x0f \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12\x14\n\nchar_value\x18\x10 \x01(\rH\x00\x12*\n\nlist_value\x18\x11 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12,\n\x0cvector_value\x18\x12 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12)\n\tset_value\x18\x13 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12(\n\tmap_value\x18\x14 \x01(\x0b\x32\x13.annals.v1.ValueMapH\x00\x12.\n\x0ctagged_value\x18\x15 \x01(\x0b\x32\x16.annals.v1.TaggedValueH\x00\x12\x13\n\tedn_value\x18\x16 \x01(\tH\x00\x12\x13\n\tnil_value\x18\x17 \x01(\x08H\x00\x12\x16\n\x0cnumber_value\x18\x18 \x01(\x01H\x00\x12\x14\n\ntext_value\x18\x19 \x01(\tH\x00\x12\x17\n\rdecimal_value\x18\x1a \x01(\tH\x00\x42\x06\n\x04kind\"-\n\tValueList\x12 \n\x06values\x18\x01 \x03(\x0b\x32\x10.annals.v1.Value\"L\n\x08ValueMap\x12\x1e\n\x04keys\x18\x01 \x03(\x0b\x32\x10.annals.v1.Value\x12 \n\x06values\x18\x02 \x03(\x0b\x32\x10.annals.v1.Value\";\n\x0bTaggedValue\x12\x0b\n\x03tag\x18\x01 \x01(\t\x12\x1f\n\x05value\x18\x02 \x01(\x0b\x32\x10.annals.v1.Value\"w\n\x05\x43hunk\x12\x11\n\trow_count\x18\x01 \x01(\r\x12\"\n\x07\x63olumns\x18\x02 \x03(\x0b\x32\x11.annals.v1.Column\x12\x14\n\x0cresume_token\x18\x03 \x01(\x0c\x12\x11\n\trows_sent\x18\x04 \x01(\x04J\x04\x08\x05\x10\x06R\x08warnings\"\xca\x03\n\x06\x43olumn\x12$\n\x04refs\x18\x01 \x01(\x0b\x32\x14.annals.v1.RefColumnH\x00\x12&\n\x05longs\x18\x02 \x01(\x0b\x32\x15.annals.v1.LongColumnH\x00\x12,\n\x08instants\x18\x03 \x01(\x0b\x32\x18.annals.v1.InstantColumnH\x00\x12*\n\x07\x64oubles\x18\x04 \x01(\x0b\x32\x17.annals.v1.DoubleColumnH\x00\x12(\n\x06\x66loats\x18\x05 \x01(\x0b\x32\x16.annals.v1.FloatColumnH\x00\x12&\n\x05\x62ools\x18\x06 \x01(\x0b\x32\x15.annals.v1.BoolColumnH\x00\x12\x0f\n\x05uuids\x18\x07 \x01(\x0cH\x00\x12&\n\x05texts\x18\x08 \x01(\x0b\x32\x15.annals.v1.TextColumnH\x00\x12\x31\n\ndictionary\x18\t \x01(\x0b\x32\x1b.annals.v1.DictionaryColumnH\x00\x12&\n\x06values\x18\n \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12*\n\x07records\x18\x0b \x01(\x0b\x32\x17.annals.v1.RecordColumnH\x00\x42\x06\n\x04kind\"I\n\x0cRecordColumn\x12\x11\n\trow_count\x18\x01 \x01(\r\x12&\n\x06\x66ields\x18\x02 \x03(\x0b\x32\x16.annals.v1.RecordField\"N\n\x0bRecordField\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x06values\x18\x02 \x01(\x0b\x32\x11.annals.v1.Column\x12\x0f\n\x07present\x18\x03 \x03(\x08\"\x18\n\tRefColumn\x12\x0b\n\x03ids\x18\x01 \x03(\x06\"\x1c\n\nLongColumn\x12\x0e\n\x06values\x18\x01 \x03(\x12\"\x1f\n\rInstantColumn\x12\x0e\n\x06millis\x18\x01 \x03(\x10\"\x1e\n\x0c\x44oubleColumn\x12\x0e\n\x06values\x18\x01 \x03(\x01\"\x1d\n\x0b\x46loatColumn\x12\x0e\n\x06values\x18\x01 \x03(\x02\"\x1c\n\nBoolColumn\x12\x0e\n\x06values\x18\x01 \x03(\x08\"N\n\nTextColumn\x12!\n\x04kind\x18\x01 \x01(\x0e\x32\x13.annals.v1.TextKind\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x0f\n\x07lengths\x18\x03 \x03(\r\"I\n\x10\x44ictionaryColumn\x12&\n\x07\x65ntries\x18\x01 \x01(\x0b\x32\x15.annals.v1.TextColumn\x12\r\n\x05\x63odes\x18\x02 \x03(\r*\xbc\x01\n\x08TextKind\x12\x19\n\x15TEXT_KIND_UNSPECIFIED\x10\x00\x12\x14\n\x10TEXT_KIND_STRING\x10\x01\x12\x15\n\x11TEXT_KIND_KEYWORD\x10\x02\x12\x14\n\x10TEXT_KIND_SYMBOL\x10\x03\x12\x11\n\rTEXT_KIND_URI\x10\x04\x12\x14\n\x10TEXT_KIND_BIGINT\x10\x05\x12\x14\n\x10TEXT_KIND_BIGDEC\x10\x06\x12\x13\n\x0fTEXT_KIND_BYTES\x10\x07\x42!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,38 +32,38 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'annalsdb._proto.value_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
-  _globals['_TEXTKIND']._serialized_start=2097
-  _globals['_TEXTKIND']._serialized_end=2285
-  _globals['_VALUE']._serialized_start=60
-  _globals['_VALUE']._serialized_end=805
-  _globals['_VALUELIST']._serialized_start=807
-  _globals['_VALUELIST']._serialized_end=852
-  _globals['_VALUEMAP']._serialized_start=854
-  _globals['_VALUEMAP']._serialized_end=930
-  _globals['_TAGGEDVALUE']._serialized_start=932
-  _globals['_TAGGEDVALUE']._serialized_end=991
-  _globals['_CHUNK']._serialized_start=994
-  _globals['_CHUNK']._serialized_end=1141
-  _globals['_COLUMN']._serialized_start=1144
-  _globals['_COLUMN']._serialized_end=1602
-  _globals['_RECORDCOLUMN']._serialized_start=1604
-  _globals['_RECORDCOLUMN']._serialized_end=1677
-  _globals['_RECORDFIELD']._serialized_start=1679
-  _globals['_RECORDFIELD']._serialized_end=1757
-  _globals['_REFCOLUMN']._serialized_start=1759
-  _globals['_REFCOLUMN']._serialized_end=1783
-  _globals['_LONGCOLUMN']._serialized_start=1785
-  _globals['_LONGCOLUMN']._serialized_end=1813
-  _globals['_INSTANTCOLUMN']._serialized_start=1815
-  _globals['_INSTANTCOLUMN']._serialized_end=1846
-  _globals['_DOUBLECOLUMN']._serialized_start=1848
-  _globals['_DOUBLECOLUMN']._serialized_end=1878
-  _globals['_FLOATCOLUMN']._serialized_start=1880
-  _globals['_FLOATCOLUMN']._serialized_end=1909
-  _globals['_BOOLCOLUMN']._serialized_start=1911
-  _globals['_BOOLCOLUMN']._serialized_end=1939
-  _globals['_TEXTCOLUMN']._serialized_start=1941
-  _globals['_TEXTCOLUMN']._serialized_end=2019
-  _globals['_DICTIONARYCOLUMN']._serialized_start=2021
-  _globals['_DICTIONARYCOLUMN']._serialized_end=2094
+  _globals['_TEXTKIND']._serialized_start=2045
+  _globals['_TEXTKIND']._serialized_end=2233
+  _globals['_VALUE']._serialized_start=37
+  _globals['_VALUE']._serialized_end=782
+  _globals['_VALUELIST']._serialized_start=784
+  _globals['_VALUELIST']._serialized_end=829
+  _globals['_VALUEMAP']._serialized_start=831
+  _globals['_VALUEMAP']._serialized_end=907
+  _globals['_TAGGEDVALUE']._serialized_start=909
+  _globals['_TAGGEDVALUE']._serialized_end=968
+  _globals['_CHUNK']._serialized_start=970
+  _globals['_CHUNK']._serialized_end=1089
+  _globals['_COLUMN']._serialized_start=1092
+  _globals['_COLUMN']._serialized_end=1550
+  _globals['_RECORDCOLUMN']._serialized_start=1552
+  _globals['_RECORDCOLUMN']._serialized_end=1625
+  _globals['_RECORDFIELD']._serialized_start=1627
+  _globals['_RECORDFIELD']._serialized_end=1705
+  _globals['_REFCOLUMN']._serialized_start=1707
+  _globals['_REFCOLUMN']._serialized_end=1731
+  _globals['_LONGCOLUMN']._serialized_start=1733
+  _globals['_LONGCOLUMN']._serialized_end=1761
+  _globals['_INSTANTCOLUMN']._serialized_start=1763
+  _globals['_INSTANTCOLUMN']._serialized_end=1794
+  _globals['_DOUBLECOLUMN']._serialized_start=1796
+  _globals['_DOUBLECOLUMN']._serialized_end=1826
+  _globals['_FLOATCOLUMN']._serialized_start=1828
+  _globals['_FLOATCOLUMN']._serialized_end=1857
+  _globals['_BOOLCOLUMN']._serialized_start=1859
+  _globals['_BOOLCOLUMN']._serialized_end=1887
+  _globals['_TEXTCOLUMN']._serialized_start=1889
+  _globals['_TEXTCOLUMN']._serialized_end=1967
+  _globals['_DICTIONARYCOLUMN']._serialized_start=1969
+  _globals['_DICTIONARYCOLUMN']._serialized_end=2042
 # @@protoc_insertion_point(module_scope)

@@ -1,4 +1,3 @@
-from annalsdb._proto import error_pb2 as _error_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -106,18 +105,16 @@ class TaggedValue(_message.Message):
     def __init__(self, tag: _Optional[str] = ..., value: _Optional[_Union[Value, _Mapping]] = ...) -> None: ...
 
 class Chunk(_message.Message):
-    __slots__ = ("row_count", "columns", "resume_token", "rows_sent", "warnings")
+    __slots__ = ("row_count", "columns", "resume_token", "rows_sent")
     ROW_COUNT_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
     ROWS_SENT_FIELD_NUMBER: _ClassVar[int]
-    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     row_count: int
     columns: _containers.RepeatedCompositeFieldContainer[Column]
     resume_token: bytes
     rows_sent: int
-    warnings: _containers.RepeatedCompositeFieldContainer[_error_pb2.WarningDetail]
-    def __init__(self, row_count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., resume_token: _Optional[bytes] = ..., rows_sent: _Optional[int] = ..., warnings: _Optional[_Iterable[_Union[_error_pb2.WarningDetail, _Mapping]]] = ...) -> None: ...
+    def __init__(self, row_count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., resume_token: _Optional[bytes] = ..., rows_sent: _Optional[int] = ...) -> None: ...
 
 class Column(_message.Message):
     __slots__ = ("refs", "longs", "instants", "doubles", "floats", "bools", "uuids", "texts", "dictionary", "values", "records")

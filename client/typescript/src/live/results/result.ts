@@ -1,7 +1,6 @@
 /** The current result of one subscription. */
 import { embeddedError, type AnnalsError } from "../../errors.js";
 import type { LiveChange } from "../../generated/annals/v1/live_pb.js";
-import type { AnnalsWarning } from "../../warnings.js";
 import { Listeners } from "../listeners.js";
 import type { Sink } from "../stream.js";
 import { difference } from "./equality.js";
@@ -17,7 +16,6 @@ const PAIRS_MAX = 16;
  */
 export class Result<Item, S> implements Sink {
   readonly listeners = new Listeners();
-  readonly warnings: AnnalsWarning[] = [];
   version?: Version<Item>;
   /** The snapshot of `version`, relative to the version before it. */
   current?: S;

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/error.proto.
  */
 export const file_annals_v1_error: GenFile = /*@__PURE__*/
-  fileDesc("ChVhbm5hbHMvdjEvZXJyb3IucHJvdG8SCWFubmFscy52MSJYCgtFcnJvckRldGFpbBIiCgRjb2RlGAEgASgOMhQuYW5uYWxzLnYxLkVycm9yQ29kZRIlCgVwbGFjZRgCIAEoCzIWLmFubmFscy52MS5Tb3VyY2VQbGFjZSJ6Cg1XYXJuaW5nRGV0YWlsEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIMCgRoaW50GAMgASgJEiUKBXBsYWNlGAQgASgLMhYuYW5uYWxzLnYxLlNvdXJjZVBsYWNlEhUKDWRvY3VtZW50YXRpb24YBSABKAkiYAoLU291cmNlUGxhY2USDQoFZmllbGQYASABKAkSEgoKc3RhcnRfYnl0ZRgCIAEoDRIQCghlbmRfYnl0ZRgDIAEoDRIMCgRsaW5lGAQgASgNEg4KBmNvbHVtbhgFIAEoDUIhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_error_code]);
+  fileDesc("ChVhbm5hbHMvdjEvZXJyb3IucHJvdG8SCWFubmFscy52MSJYCgtFcnJvckRldGFpbBIiCgRjb2RlGAEgASgOMhQuYW5uYWxzLnYxLkVycm9yQ29kZRIlCgVwbGFjZRgCIAEoCzIWLmFubmFscy52MS5Tb3VyY2VQbGFjZSJgCgtTb3VyY2VQbGFjZRINCgVmaWVsZBgBIAEoCRISCgpzdGFydF9ieXRlGAIgASgNEhAKCGVuZF9ieXRlGAMgASgNEgwKBGxpbmUYBCABKA0SDgoGY29sdW1uGAUgASgNQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw", [file_annals_v1_error_code]);
 
 /**
  * The code and location of an error.
@@ -46,55 +46,6 @@ export type ErrorDetail = Message<"annals.v1.ErrorDetail"> & {
  */
 export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_annals_v1_error, 0);
-
-/**
- * A likely mistake in a valid request. It does not change the result. See docs/pitfalls.md.
- *
- * @generated from message annals.v1.WarningDetail
- */
-export type WarningDetail = Message<"annals.v1.WarningDetail"> & {
-  /**
-   * The stable name, such as "PULL_TRUNCATED". Later servers can add codes.
-   *
-   * @generated from field: string code = 1;
-   */
-  code: string;
-
-  /**
-   * What was found. The wording can change.
-   *
-   * @generated from field: string message = 2;
-   */
-  message: string;
-
-  /**
-   * The correction. The wording can change.
-   *
-   * @generated from field: string hint = 3;
-   */
-  hint: string;
-
-  /**
-   * The part of the request that causes the warning.
-   *
-   * @generated from field: annals.v1.SourcePlace place = 4;
-   */
-  place?: SourcePlace | undefined;
-
-  /**
-   * The section of the manual that explains the code, such as "docs/pitfalls.md#pull_truncated".
-   *
-   * @generated from field: string documentation = 5;
-   */
-  documentation: string;
-};
-
-/**
- * Describes the message annals.v1.WarningDetail.
- * Use `create(WarningDetailSchema)` to create a new message.
- */
-export const WarningDetailSchema: GenMessage<WarningDetail> = /*@__PURE__*/
-  messageDesc(file_annals_v1_error, 1);
 
 /**
  * The location of an error in a request.
@@ -146,5 +97,5 @@ export type SourcePlace = Message<"annals.v1.SourcePlace"> & {
  * Use `create(SourcePlaceSchema)` to create a new message.
  */
 export const SourcePlaceSchema: GenMessage<SourcePlace> = /*@__PURE__*/
-  messageDesc(file_annals_v1_error, 2);
+  messageDesc(file_annals_v1_error, 1);
 
