@@ -373,12 +373,18 @@ impl<'a> Sender<'a> {
             if values.iter().any(|value| !is_plain(value)) {
                 return Ok(true);
             }
-            let query = format!("[:find ?v . :in $ [?v ...] :where [_ {attribute} ?v]]");
+            let query = format!("[:find ?v . :in $ [?v ...] :where [_ {attribute} ?v] :limit 1]");
             let values: Vec<String> = values.iter().map(ToString::to_string).collect();
             let args = [format!("[{}]", values.join(" "))];
-            let mut found = self.client.query(self.database, &query, &args, &Read::default()).await?;
-            if found.next().await?.is_some() {
-                return Ok(true);
+            let found = async {
+                self.client.query(self.database, &query, &args, &Read::default()).await?.next().await
+            };
+            match found.await {
+                Ok(None) => {}
+                Ok(Some(_)) => return Ok(true),
+                // An invalid value or an unknown ident hides whether the others exist.
+                Err(error) if error.kind() == Kind::Incorrect => return Ok(true),
+                Err(error) => return Err(error),
             }
         }
         Ok(false)

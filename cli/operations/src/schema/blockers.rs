@@ -39,7 +39,7 @@ pub fn of_cardinalities(pairs: &Pairs<'_>) -> Vec<Check> {
             want.ident
         ),
         query: format!(
-            "[:find ?e ?values :where [(q [:find ?e (count ?v) (min 3 ?v) :where [?e {} ?v]] $) [[?e ?n ?values]]] [(> ?n 1)]",
+            "[:find ?e ?values :where [(q [:find ?e (count-distinct ?v) (min 3 ?v) :where [?e {} ?v]] $) [[?e ?n ?values]]] [(> ?n 1)]",
             have.ident
         ),
     };
