@@ -138,8 +138,10 @@ pub enum Aggregate {
     Sum,
     /// `(avg ?x)`
     Avg,
-    /// `(median ?x)`
+    /// `(median ?x)` of the compatible dialect, which drops the fraction for integers
     Median,
+    /// `(median ?x)` once a native query is validated
+    ExactMedian,
     /// A stored query function, as the index of the constant that holds its definition.
     Stored(u32),
     /// `(variance ?x)`, of the population

@@ -105,7 +105,8 @@ impl Prepared {
     }
 
     fn of(parsed: Parsed, args: &[Argument]) -> Result<Prepared, Error> {
-        let Parsed { query: parsed, rules, stored, dialects, depends_on_facts, counts } = parsed;
+        let Parsed { query: mut parsed, rules, stored, dialects, depends_on_facts, counts } = parsed;
+        parsed.multiplicity.set_views(args);
         let shape = |argument: &Argument| match argument {
             Argument::Db(db) => InputShape::Db(db.schema().clone()),
             _ => InputShape::Data,

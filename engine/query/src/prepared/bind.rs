@@ -382,14 +382,16 @@ impl Binder<'_, '_> {
         };
         let mut rows: Vec<Vec<Datum>> = Vec::new();
         let mut seen = FxHashSet::default();
+        // The last slot then takes the position of the element.
+        let is_numbered = self.checked.query.multiplicity.position(form.input).is_some();
+        let bound_slots = form.slots.len() - usize::from(is_numbered);
         let row = |item: &Datum| {
             let held = if form.collection { None } else { Some(item.items().ok_or_else(refuse)?) };
             let slots = held.as_deref().unwrap_or(std::slice::from_ref(item));
-            if slots.len() < form.slots.len() {
+            if slots.len() < bound_slots {
                 return Err(short(form.input, slots.len()));
             }
-            let mut row: Vec<Datum> = form
-                .slots
+            let mut row: Vec<Datum> = form.slots[..bound_slots]
                 .iter()
                 .zip(slots)
                 .map(|(slot, datum)| if slot.is_some() { datum.clone() } else { Datum::Nil })
@@ -397,7 +399,10 @@ impl Binder<'_, '_> {
             self.complete(form, slots, &mut row).map(|()| row)
         };
         for row in overlapped(given.items().ok_or_else(refuse)?, row) {
-            let row = row?;
+            let mut row = row?;
+            if is_numbered {
+                row.insert(bound_slots, Datum::long(rows.len() as i64));
+            }
             if seen.insert(row.clone()) {
                 rows.push(row);
             }

@@ -13,6 +13,7 @@ use annals_edn::{Dialect, Edn, Span, Symbol};
 
 use crate::functions::{Aggregate, Function};
 pub use crate::syntax::constructs::{GivenClause, OptionalClause, WindowClause};
+use crate::syntax::multiplicity::Multiplicity;
 use crate::syntax::pull_pattern::Pattern as PullPattern;
 pub use crate::values::variable::VarId;
 
@@ -75,6 +76,8 @@ pub struct Query {
     pub rules: Vec<Rule>,
     /// How it is interpreted. The parser leaves it native.
     pub dialect: Dialect,
+    /// How many rows it counts and returns.
+    pub multiplicity: Multiplicity,
 }
 
 /// The name of a variable. Variables with the same name in different scopes have separate entries.

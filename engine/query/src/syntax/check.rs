@@ -20,6 +20,7 @@ mod tests;
 
 pub(crate) use arguments::span;
 pub(crate) use calls::visit;
+pub use multiplicity::{pull_departures, reject_ignored_warning};
 
 use std::sync::Arc;
 

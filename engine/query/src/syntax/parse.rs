@@ -60,6 +60,7 @@ pub fn parse(form: &Edn) -> Result<Query, Error> {
         constants: names.constants,
         rules: Vec::new(),
         dialect: Dialect::Native,
+        multiplicity: Default::default(),
     })
 }
 
@@ -94,6 +95,7 @@ pub fn parse_inputs(form: &Edn) -> Result<Query, Error> {
         constants: names.constants,
         rules: Vec::new(),
         dialect: Dialect::Native,
+        multiplicity: Default::default(),
     })
 }
 

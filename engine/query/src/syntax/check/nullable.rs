@@ -5,10 +5,10 @@
 
 mod nil_tests;
 
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Dialect, Edn, Error};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{CheckedQuery, calls, scopes};
+use super::{CheckedQuery, calls, multiplicity, scopes};
 use crate::functions::Function;
 use crate::syntax::ast::{
     Arg, Binding, Branch, Call, Clause, FindElem, Input, Query, Term, VarId, visit_clauses, visit_vars,
@@ -80,7 +80,12 @@ impl Subquery {
             _ => None,
         };
         let args = Vec::from_iter((1..call.args.len()).map(literal));
-        Subquery::of(literal(0)?, &args)
+        let (form, is_native) = (literal(0)?, outer.dialect == Dialect::Native);
+        let subquery = Subquery::of(form, &args);
+        match is_native.then(|| multiplicity::nil_columns(form)).flatten() {
+            Some(columns) => Some(Subquery { inputs: subquery.map_or(Vec::new(), |it| it.inputs), columns }),
+            None => subquery,
+        }
     }
 
     /// `None` if it has no nullable variables, or is invalid, which fails when it runs. `args` has its known arguments.

@@ -21,7 +21,8 @@ impl Lowering<'_> {
             self.guards.extend(binding.vars().filter(|_| is_optional).map(|var| (var, !is_nil(input))));
             match binding {
                 _ if is_optional && is_nil(input) => {
-                    binding.vars().for_each(|var| self.fix(var, Fixed::Absent(input), &mut nodes));
+                    let vars = binding.vars().chain(self.query.multiplicity.position(input));
+                    vars.for_each(|var| self.fix(var, Fixed::Absent(input), &mut nodes));
                 }
                 Binding::Blank => {}
                 Binding::Scalar(var) => self.fix(*var, Fixed::Input(input, None), &mut nodes),
@@ -59,8 +60,9 @@ impl Lowering<'_> {
         self.fixed.extend(given.map(|(i, given)| (given.resolved, resolved(i))));
     }
 
-    fn rows_input(&mut self, input: usize, slots: Vec<Option<VarId>>, collection: bool) -> Node {
+    fn rows_input(&mut self, input: usize, mut slots: Vec<Option<VarId>>, collection: bool) -> Node {
         self.bigints.extend(slots.iter().flatten().copied());
+        slots.extend(self.query.multiplicity.position(input).map(Some));
         let mut resolved = Vec::new();
         for (slot, var) in slots.iter().enumerate() {
             let given = self.given.iter().enumerate().filter(|(_, given)| Some(given.given) == *var);
