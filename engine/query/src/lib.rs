@@ -58,4 +58,4 @@ pub use values::argument::Argument;
 pub use values::datum::{self, Datum, DatumColumn};
 pub use values::identify as resolve;
 pub use warnings::MAX_WARNINGS;
-pub use warnings::pulls::{ATTRIBUTE_ID, locate_truncation, pattern_warnings};
+pub use warnings::pulls::pattern_warnings;

@@ -2,9 +2,8 @@
 //!
 //! The checks read only the text, the arguments and the schema, so they reveal nothing that a policy hides. A query is
 //! analyzed once, and [`QueryChecks`] keeps what remains to be tested for the arguments of each run. The checks are in
-//! [`comparisons`], [`aggregates`], [`joins`] and [`pulls`], and [`spelling`] recognizes typos.
+//! [`comparisons`], [`joins`] and [`pulls`], and [`spelling`] recognizes typos.
 
-mod aggregates;
 mod comparisons;
 mod joins;
 pub(crate) mod pulls;
@@ -88,7 +87,6 @@ impl QueryChecks {
         comparisons::check(analyzed, self);
         if query.vars.len() <= MAX_ANALYZED && query.clauses.len() <= MAX_ANALYZED {
             joins::check(analyzed).into_iter().for_each(|warning| self.add(warning));
-            aggregates::check(analyzed).into_iter().for_each(|warning| self.add(warning));
         }
         for element in &query.find.elements {
             let FindElem::Pull { source, pattern, .. } = element else { continue };

@@ -126,7 +126,7 @@ fn expand(
         stand(transaction, &transaction.forms, &mut bindings, call, &mut forms)?;
         return Ok(Expansion { tx_data: Edn::vector(forms), updates: Vec::new(), warnings: Vec::new() });
     };
-    let (rows, warnings) = compiled.query.rows(ask, call)?;
+    let rows = compiled.query.rows(ask, call)?;
     // The columns after those of the template only tell the computations of its updates apart.
     let width = transaction.row.len();
     let instances = Vec::from_iter(rows.chunk_by(|x, y| x.len() > width && x[..width] == y[..width]));
@@ -144,7 +144,7 @@ fn expand(
         _ => {}
     }
     let updates = updates(call.db.schema(), transaction, &rows, &instances);
-    Ok(Expansion { tx_data: Edn::vector(forms), updates, warnings })
+    Ok(Expansion { tx_data: Edn::vector(forms), updates, warnings: Vec::new() })
 }
 
 /// Instantiates the template once, with fresh tempids.

@@ -1,19 +1,15 @@
-//! Finds the parts of a pull pattern that select nothing, and the one that was truncated.
+//! Finds the parts of a pull pattern that select nothing.
 
-use annals_db::{Attribute, Db};
+use annals_db::Db;
 use annals_edn::WarningCode;
 use annals_edn::suggest::nearest;
-use annals_edn::{Edn, Error, Keyword, Node, Span};
+use annals_edn::{Error, Keyword, Span};
 
 use super::spelling::is_typo;
 use super::{MAX_WARNINGS, add};
-use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Ignored, Pattern, Sub};
+use crate::syntax::pull_pattern::{Ignored, Pattern, Sub};
 
 const OPTIONS: [&str; 5] = ["as", "limit", "default", "xform", "order-by"];
-/// The detail of `PULL_TRUNCATED` with the attribute, as a pattern names it.
-const ATTRIBUTE: &str = "attribute";
-/// The detail of `PULL_TRUNCATED` with the id of the attribute, unless it is followed in reverse.
-pub const ATTRIBUTE_ID: &str = "attribute-id";
 
 struct PatternChecker<'a> {
     db: &'a Db,
@@ -110,47 +106,6 @@ pub(super) fn unknown_attribute(db: &Db, name: &Keyword) -> Option<Error> {
     };
     let message = format!("the attribute {name} does not exist, so no entity has a value");
     Some(WarningCode::UnknownAttribute.warning(message, hint))
-}
-
-/// The warning that a pull has returned only [`DEFAULT_LIMIT`] values of `attribute`.
-pub(crate) fn truncated(attribute: &Attribute, is_reverse: bool) -> Error {
-    let ident = &attribute.ident;
-    let name = if is_reverse { reversed(ident) } else { ident.clone() };
-    let message =
-        format!("the pull returns only the first {DEFAULT_LIMIT} values of {name}, its default limit");
-    let hint = format!("write [{name} :limit nil] for all values, or set a limit");
-    let warning = WarningCode::PullTruncated.warning(message, hint).with(ATTRIBUTE, name.as_str());
-    if is_reverse { warning } else { warning.with(ATTRIBUTE_ID, attribute.id.0) }
-}
-
-/// Gives a `PULL_TRUNCATED` warning its position among the `forms` of its request: the attribute, or else a wildcard.
-#[must_use]
-pub fn locate_truncation(warning: Error, forms: &[&Edn]) -> Error {
-    let find = |name: &str| forms.iter().find_map(|form| unlimited(form, name));
-    let span = warning.detail(ATTRIBUTE).and_then(find).or_else(|| find("*"));
-    warning.at(span.unwrap_or_default())
-}
-
-/// The first occurrence of `name` in `form` that is neither given a limit nor part of a data pattern.
-fn unlimited(form: &Edn, name: &str) -> Option<Span> {
-    if let Some(entries) = form.as_map() {
-        return entries.iter().flat_map(|(key, value)| [key, value]).find_map(|it| unlimited(it, name));
-    }
-    let Some(items) = form.as_seq() else { return (word(form) == Some(name)).then_some(form.span) };
-    let is_clause =
-        items.first().and_then(Edn::as_symbol).is_some_and(|it| it.as_str().starts_with(['?', '_', '$']));
-    let skips_names = is_clause || items.iter().any(|item| word(item) == Some("limit"));
-    items.iter().filter(|item| !skips_names || word(item).is_none()).find_map(|item| unlimited(item, name))
-}
-
-/// The text of a keyword, a symbol or a string, without a leading colon.
-fn word(form: &Edn) -> Option<&str> {
-    match &form.node {
-        Node::Keyword(name) => Some(name.as_str()),
-        Node::Symbol(name) => Some(name.as_str()),
-        Node::Str(text) => Some(text.trim_start_matches(':')),
-        _ => None,
-    }
 }
 
 /// The attribute that `name` follows, in either direction.

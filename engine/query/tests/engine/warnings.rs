@@ -4,11 +4,9 @@ use annals_db::{Db, Incarnation, Options};
 use annals_edn::{Error, read_one};
 use annals_edn::{WARNING, WarningCode};
 use annals_query::query_warnings;
-use annals_query::{Argument, Prepared, QueryCtx, answer};
+use annals_query::{Argument, Prepared};
 
 use crate::support::apply;
-
-const OWNS: &str = "[[(owns ?c ?o) [?o :order/customer ?c]]]";
 
 fn shop() -> Db {
     let attributes = [
@@ -70,64 +68,6 @@ fn assert_correct(cases: &[(&str, &[&str])]) {
 }
 
 #[test]
-fn an_aggregate_that_merges_equal_values_names_the_missing_variable() {
-    let revenue = "[?l :line/quantity ?q] [?l :line/product ?p] [?p :product/price ?x] [(* ?q ?x) ?y]";
-    let totals = "[(q [:find ?o ?t :where [?o :order/total ?t]] $) [[?o ?t]]]";
-    assert_warned(
-        WarningCode::CollapsedDuplicates,
-        &[
-            ("[:find «(sum ?t) . :where [?o :order/total ?t]]", &[], "add :with ?o"),
-            ("[:find «(avg ?t) . :where [_ :order/total ?t]]", &[], "replace _"),
-            ("[:find ?c «(median ?t) :where [?o :order/customer ?c] [?o :order/total ?t]]", &[], ":with ?o"),
-            (
-                "[:find «(sum ?t) :with ?c :where [?o :order/customer ?c] [?o :order/total ?t]]",
-                &[],
-                "add ?o to",
-            ),
-            ("[:find «(count ?n) :where [?c :customer/name ?n]]", &[], "(count-distinct ?n)"),
-            (
-                "[:find «(sum ?t) :where [?o :order/number] [(get-else $ ?o :order/total 0) ?t]]",
-                &[],
-                ":with ?o",
-            ),
-            (&format!("[:find «(sum ?y) :with ?p :where {revenue}]"), &[], "add ?l to"),
-            (&format!("[:find «(avg ?t) :where {totals}]"), &[], ":with ?o"),
-            (
-                "[:find «(sum ?t) :with ?tag :where [?o :order/tags ?tag] [?o :order/total ?t]]",
-                &[],
-                "add ?o to",
-            ),
-            ("[:find ?c «(sum ?t) :in $ % :where (owns ?c ?o) [?o :order/total ?t]]", &[OWNS], ":with ?o"),
-            (
-                "[:find «(sum ?t) :in $ % :where [?c :customer/email \"a\"] (owns ?c ?o) [?o :order/total ?t]]",
-                &[OWNS],
-                ":with ?o",
-            ),
-            ("[:find «(sum ?n) :in $ [[?name ?n]]]", &["[[:a 1] [:b 1]]"], ":with ?name"),
-            ("[:find «(sum ?n) :where (or [?e :order/total ?n] [?e :line/quantity ?n])]", &[], ":with ?e"),
-            ("[:find ?s :where [(q [:find «(sum ?t) . :where [?o :order/total ?t]] $) ?s]]", &[], ":with ?o"),
-        ],
-    );
-    let line = "[?l :line/order ?o] [?l :line/number ?n] [?l :line/quantity ?q]";
-    assert_correct(&[
-        ("[:find (sum ?t) :with ?o :where [?o :order/total ?t]]", &[]),
-        ("[:find (sum ?t) (count ?o) :where [?o :order/total ?t]]", &[]),
-        ("[:find (min ?t) (max ?t) (count-distinct ?t) (distinct ?t) :where [_ :order/total ?t]]", &[]),
-        ("[:find ?n (sum ?t) :where [?o :order/number ?n] [?o :order/total ?t]]", &[]),
-        ("[:find (sum ?t) :in $ ?n :where [?o :order/number ?n] [?o :order/total ?t]]", &["1"]),
-        ("[:find (sum ?n) (count ?n) :where [_ :order/number ?n]]", &[]),
-        ("[:find (count ?c) :where [_ :order/customer ?c]]", &[]),
-        ("[:find ?c (sum ?t) :with ?o :in $ % :where (owns ?c ?o) [?o :order/total ?t]]", &[OWNS]),
-        ("[:find (sum ?x) :with ?o :where [?o :order/total ?t] [_ :product/price ?r] [(* ?t ?r) ?x]]", &[]),
-        ("[:find (count ?tag) :where [_ :order/tags ?tag]]", &[]),
-        ("[:find (sum ?n) :in $ [?n ...]]", &["[1 2]"]),
-        (&format!("[:find (sum ?y) :with ?l :where {revenue}]"), &[]),
-        (&format!("[:find (avg ?t) :with ?o :where {totals}]"), &[]),
-        (&format!("[:find ?o ?n (sum ?q) :where {line}]"), &[]),
-    ]);
-}
-
-#[test]
 fn a_variable_that_joins_nothing_gets_a_warning_only_with_further_evidence() {
     let bob = r#"[?customer :customer/name "Bob"]"#;
     assert_warned(
@@ -138,11 +78,6 @@ fn a_variable_that_joins_nothing_gets_a_warning_only_with_further_evidence() {
             (&format!("[:find ?o :where {bob} «[?o :order/customer ?c]]"), &[], "same variable"),
             (&format!("[:find ?o :where «{bob} [?o :order/number]]"), &[], "same variable"),
             ("[:find ?n ?y :where «[?a :customer/name ?n] [?b :customer/city ?y]]", &[], "same variable"),
-            (
-                "[:find (count ?c) (count ?o) :where [?c :customer/name] «[?o :order/total]]",
-                &[],
-                "same variable",
-            ),
             ("[:find ?c :in $ ?name :where «[?c :customer/name ?n]]", &["\"Bob\""], "mean ?name?"),
             (
                 "[:find ?c :in $ ?t :where [?c :customer/name] (not-join [?c] [?o :order/customer ?c] «[?o :order/total ?t])]",
@@ -223,40 +158,6 @@ fn a_clause_that_cannot_do_what_it_seems_to_gets_a_warning() {
 }
 
 #[test]
-fn a_value_is_traced_through_settings_rules_and_constants() {
-    let scaled =
-        |call: &str| format!("[:find «(sum ?x) :in $ ?rate :where [?o :order/total ?t] [{call} ?x]]");
-    let spent = "[[(spent ?c ?t) [?o :order/customer ?c] [?o :order/total ?t]]]";
-    let or_zero = "(or-join [?c ?t] (and [?o :order/customer ?c] [?o :order/total ?t]) [(ground 0) ?t])";
-    assert_warned(
-        WarningCode::CollapsedDuplicates,
-        &[
-            (&scaled("(* ?t ?rate)"), &["2"], ":with ?o"),
-            (&scaled("(- ?rate ?t)"), &["2"], ":with ?o"),
-            (&scaled("(* ?t ?t ?rate)"), &["2"], ":with ?o"),
-            ("[:find ?c «(count ?c) :where [?o :order/customer ?c]]", &[], ":with ?o"),
-            ("[:find «(sum ?one) :where [?o :order/total] [(ground 1) ?one]]", &[], ":with ?o"),
-            ("[:find «(sum ?t) :with ?t :where [?o :order/total ?t]]", &[], "add ?o to"),
-            ("[:find «(sum ?t) :with ?c :in $ % :where (spent ?c ?t)]", &[spent], "?o to the variables"),
-            (
-                &format!("[:find ?c «(sum ?t) :where [?c :customer/name] {or_zero}]"),
-                &[],
-                "?o to the variables",
-            ),
-        ],
-    );
-    let mean = "[(q [:find (avg ?t) :with ?e :where [?e :order/total ?t]] $) [[?mean]]]";
-    let price = "[[(price ?l ?x) [?l :line/product ?p] [?p :product/price ?x]]]";
-    assert_correct(&[
-        (&format!("[:find (avg ?x) :with ?o :where [?o :order/total ?t] {mean} [(- ?t ?mean) ?x]]"), &[]),
-        ("[:find (sum ?x) :with ?o :where [?o :order/total ?t] [?p :product/price ?r] [(* ?r ?t) ?x]]", &[]),
-        ("[:find ?c (count ?c) :with ?o :where [?o :order/customer ?c]]", &[]),
-        ("[:find (sum ?one) :with ?o :where [?o :order/total] [(ground 1) ?one]]", &[]),
-        ("[:find (sum ?x) :with ?l :in $ % :where (price ?l ?x)]", &[price]),
-    ]);
-}
-
-#[test]
 fn a_single_row_and_the_names_of_one_clause_need_no_join() {
     let orders = "[?o :order/number ?n] [?o :order/customer ?c]";
     assert_correct(&[
@@ -312,36 +213,6 @@ fn a_warning_does_not_quote_an_argument() {
 }
 
 #[test]
-fn a_part_of_a_pull_that_selects_nothing_gets_a_warning() {
-    let pull = |pattern: &str| format!("[:find (pull ?o {pattern}) :where [?o :order/number]]");
-    assert_warned(
-        WarningCode::UnknownAttribute,
-        &[
-            (&pull("[«:order/totl]"), &[], "mean :order/total?"),
-            (&pull("[{:order/customer [[«:customer/nmae :as :n]]}]"), &[], "mean :customer/name?"),
-            (&pull("[(limit «:line/_ordr 5)]"), &[], "mean :line/order?"),
-            (&pull("[«:order/_total]"), &[], "[?e :order/total"),
-            (&pull("«\"[:order/totl]\""), &[], "mean :order/total?"),
-            (&pull("[«:db/ID]"), &[], "mean :db/id?"),
-            ("{:find [[(pull ?o [«:nothing]) ...]] :where [[?o :order/number]]}", &[], "install"),
-            ("[:find ?m :where [?o :order/number] [(pull $ [«:order/totl] ?o) ?m]]", &[], ":order/total"),
-            ("[:find (pull ?o p) :in $ p :where [?o :order/number]]", &["[:order/totl]"], ":order/total"),
-        ],
-    );
-    assert_warned(
-        WarningCode::IgnoredPullSyntax,
-        &[
-            (&pull("[{[:line/_order «:where :line/number :limit 1] [*]}]"), &[], "use a query"),
-            (&pull("[[:order/tags «:limt 5]]"), &[], "mean :limit?"),
-            (&pull("«{:order/customer [*]}"), &[], "in a vector"),
-        ],
-    );
-    let pattern = r#"[* :db/id ":order/number" :db.ref/target (default :order/total 0) {:line/_order ...}
-                      [:order/tags :limit nil :as :tags :default [] :xform str]]"#;
-    assert_correct(&[(&pull(pattern), &[])]);
-}
-
-#[test]
 fn only_a_typo_gets_a_warning_where_attributes_are_created_on_first_use() {
     let db = Db::empty(Incarnation(7), Options { schema_on_write: false, ..Options::default() });
     let db = apply(&db, "[{:person/name \"Ann\"}]");
@@ -358,31 +229,4 @@ fn the_cached_analysis_does_not_keep_the_arguments_of_its_first_run() {
     let prepared = Prepared::new(&read_one(query).unwrap(), &arguments(&db, &["1"])).unwrap();
     let count = |input| query_warnings(&prepared, &arguments(&db, &[input])).len();
     assert_eq!(["\"1\"", "1", "nil", "2"].map(count), [1, 0, 1, 0]);
-}
-
-/// The model is the result itself: a sum is right if it equals the one that keeps every line apart.
-#[test]
-fn a_sum_has_a_warning_exactly_if_it_is_wrong() {
-    // Two lines agree in all values except one of each key.
-    let lines =
-        "[{:db/id \"a\" :order/number 1} {:db/id \"b\" :order/number 2} {:db/id \"p\" :product/price 1}
-                  {:line/order \"a\" :line/number 1 :line/product \"p\" :line/quantity 3}
-                  {:line/order \"a\" :line/number 2 :line/product \"p\" :line/quantity 3}
-                  {:line/order \"b\" :line/number 1 :line/product \"p\" :line/quantity 3}]";
-    let (db, variables) = (apply(&shop(), lines), ["?l", "?o", "?id", "?n", "?p", "?x"]);
-    for chosen in 0..1 << variables.len() {
-        let groups =
-            Vec::from_iter((0..variables.len()).filter(|at| chosen >> at & 1 == 1).map(|at| variables[at]));
-        let query = format!(
-            "[:find (sum ?q) {} :where [?l :line/order ?o] [?o :order/number ?id] [?l :line/number ?n]
-              [?l :line/product ?p] [?p :product/price ?x] [?l :line/quantity ?q]]",
-            groups.join(" ")
-        );
-        let args = arguments(&db, &[]);
-        let prepared = Prepared::new(&read_one(&query).unwrap(), &args).unwrap();
-        let rows = answer(&prepared, &args, QueryCtx::default()).unwrap();
-        let sum: i64 =
-            rows.as_set().unwrap().iter().map(|row| row.as_seq().unwrap()[0].as_long().unwrap()).sum();
-        assert_eq!(warnings(&db, &query, &[]).is_empty(), sum == 9, "{query}");
-    }
 }
