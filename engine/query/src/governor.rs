@@ -3,8 +3,6 @@
 
 pub(crate) mod weighted_cache;
 
-use annals_edn::Error;
-
 /// Controls the pace and the memory of one query or pull. The methods can be called from several threads. To end the
 /// query, a governor sets the cancellation flag that the query was given.
 pub trait Governor: Sync {
@@ -22,10 +20,6 @@ pub trait Governor: Sync {
     fn allows_helpers(&self) -> bool {
         true
     }
-
-    /// Receives a likely mistake that the data has revealed, such as a pull that was cut by the default limit. It has
-    /// the form of the error that it becomes in strict mode, and can be repeated.
-    fn warn(&self, _warning: Error) {}
 }
 
 /// The governor of a query that shares nothing.

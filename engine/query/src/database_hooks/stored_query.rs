@@ -45,26 +45,18 @@ impl StoredQuery {
 
     /// The result of `ask`, in the shape of its `:find`.
     pub(super) fn answer(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<Edn, Error> {
-        self.run(ask, call, &Supervision::new(call.supervisor), |shaper, rows| shaper.shape(rows))
+        self.run(ask, call, |shaper, rows| shaper.shape(rows))
     }
 
-    /// The rows of `ask` in canonical order, and the warnings about its pulls. An existence test yields one empty row or
-    /// none.
-    pub(super) fn rows(
-        &self,
-        ask: &BodyQuery,
-        call: &Call<'_>,
-    ) -> Result<(Vec<Vec<Edn>>, Vec<Error>), Error> {
-        let supervision = Supervision::new(call.supervisor).collecting_warnings();
-        let rows = self.run(ask, call, &supervision, |_, rows| rows)?;
-        Ok((rows, supervision.into_warnings()))
+    /// The rows of `ask` in canonical order. An existence test yields one empty row or none.
+    pub(super) fn rows(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<Vec<Vec<Edn>>, Error> {
+        self.run(ask, call, |_, rows| rows)
     }
 
     fn run<X>(
         &self,
         ask: &BodyQuery,
         call: &Call<'_>,
-        supervision: &Supervision<'_>,
         end: impl FnOnce(&Shaper<'_>, Vec<Vec<Edn>>) -> X,
     ) -> Result<X, Error> {
         let mut args = vec![Argument::Db(call.db.clone())];
@@ -83,9 +75,9 @@ impl StoredQuery {
         }
         let left = call.fuel.left();
         let limits = QueryLimits { rows: left, datoms: left, bytes: MAX_BYTES, ..QueryLimits::default() };
+        let supervision = Supervision::new(call.supervisor);
         let ctx = supervision.ctx(limits);
-        let mut shaper =
-            Shaper::new(prepared.checked(), &args)?.cancelled_by(ctx.cancel).governed_by(ctx.governor());
+        let mut shaper = Shaper::new(prepared.checked(), &args)?.within(&ctx);
         let mut rows = prepared.run(&args, ctx)?;
         let mut found = Vec::new();
         loop {

@@ -14,7 +14,7 @@ use crate::values::argument::Argument;
 /// # Errors
 /// Errors from execution and pulls.
 pub fn answer<'a>(prepared: &'a Prepared, args: &'a [Argument], ctx: QueryCtx<'a>) -> Result<Edn, Error> {
-    let mut shaper = Shaper::new(prepared.checked(), args)?.cancelled_by(ctx.cancel);
+    let mut shaper = Shaper::new(prepared.checked(), args)?.within(&ctx);
     let mut rows = with_all_rows(prepared.run(args, ctx)?);
     let mut found = Vec::new();
     while let Some(batch) = next_rows(&mut rows, shaper.batch_rows(), |_, _| {})? {

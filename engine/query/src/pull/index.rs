@@ -9,7 +9,7 @@ use annals_db::{
     ValueRef, ValueType,
 };
 use annals_db::{shorten_to_page, to_the_end};
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Dialect, Edn, Error};
 
 use super::Pull;
 use crate::syntax::pull_pattern::Pattern;
@@ -102,6 +102,12 @@ impl IndexPull {
             }
         };
         Ok(IndexPull { attribute, index, start, reverse: false, offset: 0, limit: None, selector })
+    }
+
+    /// The same request in `dialect`. A new one is native.
+    #[must_use]
+    pub fn with_dialect(self, dialect: Dialect) -> IndexPull {
+        IndexPull { selector: self.selector.with_dialect(dialect), ..self }
     }
 
     /// Scans the index and pulls each entity.

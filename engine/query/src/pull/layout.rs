@@ -3,15 +3,20 @@
 use std::sync::Arc;
 
 use annals_db::{Attribute, Cardinality, Schema};
-use annals_edn::{Edn, Keyword};
+use annals_edn::{Dialect, Edn};
 
 use crate::batches::sort::SortKey;
-use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Limit, Pattern, Spec, Sub, Wildcard, Xform};
+use crate::syntax::pull_pattern::{COMPATIBLE_LIMIT, Limit, Pattern, Spec, Sub, Wildcard, Xform};
 use crate::values::saturating_usize;
 
 /// All levels of a pattern. Number 0 is the pattern itself.
 pub(super) struct Layout {
     pub(super) levels: Vec<PatternLevel>,
+    /// the maximum number of values of an attribute without a `:limit`
+    pub(super) default_limit: usize,
+    /// a part of the pattern may select nothing, whatever the data is
+    pub(super) is_suspect: bool,
+    slot_count: usize,
 }
 
 /// One pattern or sub-pattern.
@@ -41,6 +46,8 @@ pub(super) struct AttributeSlot {
     pub(super) child: ReferencedEntities,
     /// how the referenced entities are sorted
     pub(super) order: Vec<(SortedBy, SortKey)>,
+    /// it differs between the slots of a pattern
+    pub(super) number: usize,
 }
 
 /// What a sort key reads from a referenced entity.
@@ -85,12 +92,17 @@ impl AttributeSlot {
         })
     }
 
+    /// True if the referenced entities are sorted by their attributes.
+    pub(super) fn is_sorted(&self) -> bool {
+        !self.order.is_empty() && self.is_many()
+    }
+
     /// The maximum number of values in the output.
-    pub(super) fn limit(&self) -> usize {
+    pub(super) fn limit(&self, default: usize) -> usize {
         match self.limit {
             _ if !self.is_many() => usize::MAX,
             Limit::Unlimited => usize::MAX,
-            Limit::Default => DEFAULT_LIMIT as usize,
+            Limit::Default => default,
             Limit::At(limit) => u64::try_from(limit).map_or(0, saturating_usize),
         }
     }
@@ -98,14 +110,16 @@ impl AttributeSlot {
 
 impl Layout {
     /// Resolves `pattern` against `schema`.
-    pub(super) fn new(pattern: &Pattern, schema: &Schema) -> Layout {
-        let mut layout = Layout { levels: Vec::new() };
+    pub(super) fn new(pattern: &Pattern, schema: &Schema, dialect: Dialect) -> Layout {
+        let default_limit = if dialect == Dialect::Compatible { COMPATIBLE_LIMIT } else { usize::MAX };
+        let mut layout = Layout { levels: Vec::new(), default_limit, is_suspect: false, slot_count: 0 };
         layout.add(pattern, schema);
         layout
     }
 
     fn add(&mut self, pattern: &Pattern, schema: &Schema) -> usize {
         let number = self.levels.len();
+        self.is_suspect |= !pattern.ignored.is_empty();
         let (id, wildcard) = (pattern.id.clone(), pattern.wildcard);
         let (on_path, whole) = (wildcard.is_some(), wildcard.is_some() && pattern.specs.is_empty());
         self.levels.push(PatternLevel { slots: Vec::new(), id, wildcard, on_path, whole, parts: number });
@@ -124,10 +138,11 @@ impl Layout {
     }
 
     fn slot(&mut self, spec: &Spec, wildcard: Option<Wildcard>, schema: &Schema) -> AttributeSlot {
-        // An attribute whose own name starts with an underscore takes precedence over a reverse reference.
-        let forward = if spec.reverse { underscored(&spec.attr, schema) } else { None };
-        let reverse = spec.reverse && forward.is_none();
-        let attribute = forward.or_else(|| schema.attribute_of(&spec.attr).cloned());
+        let found = spec.attribute(schema);
+        let reverse = found.map_or(spec.reverse, |(_, reverse)| reverse);
+        let attribute = found.map(|(attribute, _)| attribute.clone());
+        // An attribute of a sort key is not kept if it is unknown.
+        self.is_suspect |= !spec.order.keys.is_empty() || found.is_none_or(|(it, _)| reverse && !it.is_ref());
         let is_ref = attribute.as_ref().is_some_and(|attribute| attribute.is_ref());
         let component = attribute.as_ref().is_some_and(|attribute| attribute.component);
         let child = match &spec.sub {
@@ -137,6 +152,7 @@ impl Layout {
             None if component && !reverse => ReferencedEntities::Part(self.everything(wildcard)),
             None => ReferencedEntities::Id,
         };
+        self.slot_count += 1;
         // An unknown attribute has no values, so all entities tie.
         let sorted_by = |key: &SortKey| match &spec.order.attributes[key.column].0 {
             name if name.as_str() == "db/id" => Some((SortedBy::Id, *key)),
@@ -151,6 +167,7 @@ impl Layout {
             xform: spec.xform,
             child,
             order: spec.order.keys.iter().filter_map(sorted_by).collect(),
+            number: self.slot_count,
         }
     }
 
@@ -173,12 +190,4 @@ pub(super) fn id_key(wildcard: Option<Wildcard>) -> Edn {
         Some(Wildcard::Text) => Edn::string(":db/id"),
         _ => Edn::keyword("db/id"),
     }
-}
-
-fn underscored(attr: &Keyword, schema: &Schema) -> Option<Arc<Attribute>> {
-    let name = match attr.namespace() {
-        Some(namespace) => format!("{namespace}/_{}", attr.name()),
-        None => format!("_{}", attr.name()),
-    };
-    schema.attribute_of(&Keyword::new(name)).cloned()
 }

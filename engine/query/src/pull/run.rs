@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_db::{Column, Db, EntityId, Value};
 use annals_db::{fetches_started, in_series, overlapped};
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Dialect, Edn, Error};
 use smallvec::SmallVec;
 
 use super::layout::Layout;
@@ -25,6 +25,7 @@ use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::identify;
 use facts::FactReader;
+use order::SortedLists;
 
 /// The maximum number of entities that one pull can visit. In a recursion, an entity counts once for each path to it.
 pub const MAX_VISITED: usize = 4_000_000;
@@ -38,7 +39,9 @@ pub struct Pull<'a> {
     layout: Layout,
     cancel: &'a AtomicBool,
     governor: &'a dyn Governor,
+    max_bytes: usize,
     totals: Totals,
+    sorted: SortedLists,
 }
 
 /// The sums over the runs of a pull.
@@ -158,14 +161,36 @@ impl<'a> Pull<'a> {
     /// Resolves `pattern` for `db`.
     ///
     /// # Errors
-    /// `INVALID_VIEW` for a history view.
+    /// `INVALID_VIEW` for a history view. In the native dialect, `INVALID_PULL`, `INVALID_ATTR_SPEC` or `NOT_AN_ENTITY` for
+    /// a part that could never select anything.
     pub fn new(db: &'a Db, pattern: &Pattern) -> Result<Pull<'a>, Error> {
+        Pull::in_dialect(db, pattern, pattern.dialect)
+    }
+
+    pub(crate) fn in_dialect(db: &'a Db, pattern: &Pattern, dialect: Dialect) -> Result<Pull<'a>, Error> {
         if db.view().history {
             return Err(Error::new(Code::InvalidView, "cannot pull from a history view")
                 .hint("use the current database or an as-of view"));
         }
-        let layout = Layout::new(pattern, db.schema());
-        Ok(Pull { db, layout, cancel: &NEVER, governor: &Ungoverned, totals: Totals::default() })
+        let layout = Layout::new(pattern, db.schema(), dialect);
+        if layout.is_suspect && dialect == Dialect::Native {
+            pattern.check(db.schema(), db.options().schema_on_write)?;
+        }
+        Ok(Pull {
+            db,
+            layout,
+            cancel: &NEVER,
+            governor: &Ungoverned,
+            max_bytes: usize::MAX,
+            totals: Totals::default(),
+            sorted: SortedLists::default(),
+        })
+    }
+
+    /// Makes the pull fail with `MEMORY_BUDGET_EXCEEDED` if one batch needs more than `max_bytes`.
+    #[must_use]
+    pub fn limited_to(self, max_bytes: usize) -> Pull<'a> {
+        Pull { max_bytes, ..self }
     }
 
     /// Makes the pull fail with `CANCELLED` soon after `cancel` is set.
@@ -191,14 +216,16 @@ impl<'a> Pull<'a> {
     /// Returns one form per entity, in order: a map, or nil if nothing was found or requested.
     ///
     /// # Errors
-    /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a subpattern on an attribute that is not a reference, `CANCELLED`, or
-    /// an error from the store.
+    /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a subpattern on an attribute that is not a reference, `CANCELLED`,
+    /// `MEMORY_BUDGET_EXCEEDED`, or an error from the store.
     pub fn run(&mut self, entities: &[u64]) -> Result<Vec<Edn>, Error> {
         let (least, _) = BATCH_ENTITIES;
         let is_enlarged = entities.len().min(self.batch_rows()) > least;
         match self.run_batch(entities) {
-            // The limit applies to each batch, and must not depend on the cache.
-            Err(error) if is_enlarged && error.code() == Code::PullTooDeep => {
+            // The limits apply to each batch, and must not depend on the cache.
+            Err(error)
+                if is_enlarged && matches!(error.code(), Code::PullTooDeep | Code::MemoryBudgetExceeded) =>
+            {
                 let mut forms = Vec::with_capacity(entities.len());
                 for part in entities.chunks(least) {
                     forms.append(&mut self.run_batch(part)?);
@@ -236,6 +263,7 @@ impl<'a> Pull<'a> {
     }
 
     fn with_run<R>(&mut self, entities: usize, work: impl FnOnce(&mut PullRun<'_, 'a>) -> R) -> R {
+        self.sorted.trim();
         let (bytes, (visits, steps, lefts)) = (Cell::new(0), Default::default());
         let (facts, started) = (FactReader { pull: self, bytes: &bytes }, fetches_started());
         let mut run = PullRun { pull: self, layout: &self.layout, facts, visits, steps, lefts, nodes: 0 };

@@ -51,7 +51,7 @@ fn limits_hold_for_values_and_for_what_refers() {
         let form = pull(&db, &pattern, &read_one("[:u \"a\"]").unwrap()).unwrap();
         form.get("n").and_then(Edn::as_vector).map(<[Edn]>::len)
     };
-    assert_eq!(count("[:n]"), Some(1000));
+    assert_eq!(count("[:n]"), Some(1500));
     assert_eq!(count("[[:n :limit nil]]"), Some(1500));
     assert_eq!(count("[(limit :n 3)]"), Some(3));
     assert_eq!(count("[[:n :limit 0]]"), None);

@@ -15,6 +15,7 @@ use crate::governor::Governor;
 use crate::pull::Pull;
 use crate::pull::run::PullBatches;
 use crate::result::rows::RowBatch;
+use crate::run::budget::QueryCtx;
 use crate::syntax::ast::{FindElem, FindShape, KeyKind, PullSpec, Query, ReturnMap};
 use crate::syntax::check::CheckedQuery;
 use crate::syntax::pull_pattern::Pattern;
@@ -57,6 +58,15 @@ impl<'a> Shaper<'a> {
             *slot = slot.take().map(|(db, pull)| (db, pull.governed_by(governor)));
         }
         self
+    }
+
+    /// Makes pulls obey the cancellation flag, the governor and the memory limit of `ctx`.
+    #[must_use]
+    pub fn within(mut self, ctx: &QueryCtx<'a>) -> Shaper<'a> {
+        for slot in &mut self.pulls {
+            *slot = slot.take().map(|(db, pull)| (db, pull.limited_to(ctx.limits.bytes)));
+        }
+        self.cancelled_by(ctx.cancel).governed_by(ctx.governor())
     }
 
     /// Whether any column is a pull expression, in which case [`Shaper::column`] reads the database.
@@ -170,11 +180,12 @@ fn pull<'a>(
 ) -> Result<Option<(&'a Db, Pull<'a>)>, Error> {
     let FindElem::Pull { source, pattern, at, .. } = elem else { return Ok(None) };
     let Some(Argument::Db(db)) = args.get(query.sources[source.0 as usize].input) else { return Ok(None) };
+    let new = |pattern: &Pattern| Pull::in_dialect(db, pattern, query.dialect);
     let pull = match pattern {
-        PullSpec::Literal(pattern) => Pull::new(db, pattern),
+        PullSpec::Literal(pattern) => new(pattern),
         PullSpec::Input(input) => match &args[*input] {
-            Argument::Form(form) => Pull::new(db, &Pattern::parse(form)?),
-            Argument::Data(datum) => Pull::new(db, &Pattern::parse(&datum.to_edn())?),
+            Argument::Form(form) => new(&Pattern::parse(form)?),
+            Argument::Data(datum) => new(&Pattern::parse(&datum.to_edn())?),
             _ => return Ok(None),
         },
     };

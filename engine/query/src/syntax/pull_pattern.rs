@@ -1,11 +1,13 @@
 //! The parsed pull pattern.
 
+mod check;
 mod parse;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use annals_edn::{Edn, Keyword};
+use annals_db::{Attribute, Schema};
+use annals_edn::{Dialect, Edn, Keyword};
 
 use crate::batches::sort::SortKey;
 use crate::syntax::ast::At;
@@ -19,10 +21,12 @@ pub struct Pattern {
     pub id: Option<Edn>,
     /// the attributes, in the order written
     pub specs: Vec<Spec>,
-    /// The parts that are accepted, as in Datomic, but have no effect.
+    /// The parts that have no effect. Only the compatible dialect accepts them.
     pub ignored: Vec<Ignored>,
     /// The location of the string, if the pattern was written as one. Its other locations are then within that.
     pub quoted: Option<At>,
+    /// How it is interpreted, with its subpatterns. In a query, the dialect of that applies instead.
+    pub dialect: Dialect,
 }
 
 /// A part of a pattern that has no effect.
@@ -69,7 +73,7 @@ pub struct Spec {
 /// The `:limit` of an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// None is written, so it is [`DEFAULT_LIMIT`].
+    /// None is written. Only the compatible dialect then has one, [`COMPATIBLE_LIMIT`].
     Default,
     /// `nil`
     Unlimited,
@@ -112,8 +116,36 @@ pub enum Xform {
     ReadString,
 }
 
-/// The default limit on the number of values pulled for an attribute.
-pub const DEFAULT_LIMIT: i64 = 1000;
+/// The default limit of the compatible dialect on the number of values pulled for an attribute.
+pub const COMPATIBLE_LIMIT: usize = 1000;
+
+impl Pattern {
+    /// The same pattern in `dialect`. A parsed one is native.
+    #[must_use]
+    pub fn with_dialect(self, dialect: Dialect) -> Pattern {
+        Pattern { dialect, ..self }
+    }
+}
+
+impl Spec {
+    /// Its attribute, if that exists, and whether it is followed in reverse.
+    pub(crate) fn attribute<'s>(&self, schema: &'s Schema) -> Option<(&'s Arc<Attribute>, bool)> {
+        // An attribute whose own name starts with an underscore takes precedence over a reverse reference.
+        if self.reverse
+            && let Some(forward) = schema.attribute_of(&underscored(&self.attr))
+        {
+            return Some((forward, false));
+        }
+        Some((schema.attribute_of(&self.attr)?, self.reverse))
+    }
+}
+
+fn underscored(attr: &Keyword) -> Keyword {
+    Keyword::new(match attr.namespace() {
+        Some(namespace) => format!("{namespace}/_{}", attr.name()),
+        None => format!("_{}", attr.name()),
+    })
+}
 
 impl Xform {
     /// Resolves a function name, with or without `clojure.core/`.

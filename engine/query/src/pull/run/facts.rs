@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use annals_db::{AttrId, Column};
 use annals_db::{attempt_has_missed, overlapped};
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 
 use super::super::layout::PatternLevel;
 use super::Pull;
@@ -39,13 +39,14 @@ impl FactReader<'_, '_> {
         visits: impl Iterator<Item = (&'v PatternLevel, &'v [u64])>,
     ) -> impl Iterator<Item = Result<Facts, Error>> {
         let reads = visits.flat_map(|(level, keys)| {
-            let slots = level.slots.iter().filter_map(|slot| Some((slot.readable()?.id, slot.reverse)));
+            let slots = level.slots.iter().filter_map(|slot| Some((slot.readable()?.id, slot)));
             slots.map(Some).chain(level.wildcard.map(|_| None)).map(move |slot| (level, keys, slot))
         });
         overlapped(reads, move |&(level, keys, slot)| {
             let before = self.bytes.get();
             let facts = match slot {
-                Some((a, reverse)) => self.probe(a, reverse, keys).map(Facts::Slot),
+                Some((a, slot)) if slot.is_sorted() => self.probe_unsorted(a, slot, keys).map(Facts::Slot),
+                Some((a, slot)) => self.probe(a, slot.reverse, keys).map(Facts::Slot),
                 None => self.scan(level, keys).map(Facts::Wildcard),
             };
             if attempt_has_missed() {
@@ -62,6 +63,11 @@ impl FactReader<'_, '_> {
         self.bytes.set(after);
         if before / REPORTED_BYTES == after / REPORTED_BYTES {
             return Ok(());
+        }
+        if after > self.pull.max_bytes {
+            let message = format!("the pull exceeded the memory limit of {} bytes", self.pull.max_bytes);
+            let error = Error::new(Code::MemoryBudgetExceeded, message).with("limit", self.pull.max_bytes);
+            return Err(error.hint("give its long lists a limit, as in [:some/attribute :limit 100]"));
         }
         self.pull.governor.reserve(after);
         self.pull.governor.pace(0);

@@ -14,7 +14,6 @@ use super::{
 };
 use crate::batches::radix_sort;
 use crate::syntax::pull_pattern::{Limit, Wildcard};
-use crate::warnings::pulls::truncated;
 
 /// The entities of a visit.
 struct VisitedEntities {
@@ -132,7 +131,9 @@ impl PullRun<'_, '_> {
     ) -> Result<Option<AttributeRead>, Error> {
         let (level, slot) = (keys.level, &self.layout.levels[keys.level].slots[at]);
         let Some(attribute) = slot.readable() else { return Ok(self.absent(at, nodes)) };
-        let Some(Facts::Slot((input, mut values))) = facts.next().transpose()? else { return Err(unread()) };
+        let Some(Facts::Slot((mut input, mut values))) = facts.next().transpose()? else {
+            return Err(unread());
+        };
         let (child, mut is_ref) = (slot.child, attribute.is_ref());
         if attribute.value_type.is_none()
             && child != ReferencedEntities::Value
@@ -145,10 +146,10 @@ impl PullRun<'_, '_> {
                 format!("{} is not a reference attribute, so it cannot have a subpattern", attribute.ident);
             return Err(Error::new(Code::InvalidAttrSpec, message).with("attribute", &attribute.ident));
         }
-        if !slot.order.is_empty() && slot.is_many() && !values.is_empty() {
-            values = self.facts.sorted(slot, &input, &values)?;
+        if slot.is_sorted() {
+            (input, values) = self.facts.sorted_lists(slot, &keys.entities, (input, values))?;
         }
-        let spans = self.limited_spans(slot, &input, keys);
+        let spans = spans(&input, keys, slot.limit(self.layout.default_limit));
         self.facts.grow(read_bytes(&values, &spans))?;
         let shown = match child {
             ReferencedEntities::Value => ValueDisplay::Value,
@@ -162,18 +163,6 @@ impl PullRun<'_, '_> {
             ReferencedEntities::Recur(_) => self.recur(level, recursive, &values, &spans, nodes)?,
         };
         Ok(Some(AttributeRead { slot: SlotRef::Slot(at), values, spans, shown }))
-    }
-
-    /// As [`spans`], with the limit of `slot`. Warns if the default limit cuts off any values.
-    fn limited_spans(&self, slot: &AttributeSlot, input: &[u32], keys: &VisitedEntities) -> Vec<(u32, u32)> {
-        let limit = slot.limit();
-        if let (true, Some(attribute), Some(later)) =
-            (slot.limit == Limit::Default, &slot.attribute, input.get(limit..))
-            && input.iter().zip(later).any(|(key, later)| key == later)
-        {
-            self.pull.governor.warn(truncated(attribute, slot.reverse));
-        }
-        spans(input, keys, limit)
     }
 
     /// A slot without any value.
@@ -285,12 +274,7 @@ impl PullRun<'_, '_> {
     ) -> Result<Vec<Entries>, Error> {
         let Some(Facts::Wildcard(found)) = facts.next().transpose()? else { return Err(unread()) };
         let (level, child) = (keys.level, self.layout.levels[keys.level].parts);
-        // Warnings are in the order of the attributes.
-        let mut cut = found.truncated.into_values().peekable();
         for (attribute, (input, values)) in found.components.into_values() {
-            while let Some(earlier) = cut.next_if(|other| other.id < attribute.id) {
-                self.pull.governor.warn(truncated(&earlier, false));
-            }
             let slot = AttributeSlot {
                 key: key(wildcard, &attribute),
                 attribute: Some(attribute),
@@ -300,13 +284,13 @@ impl PullRun<'_, '_> {
                 xform: None,
                 child: ReferencedEntities::Part(child),
                 order: Vec::new(),
+                number: 0,
             };
-            let spans = self.limited_spans(&slot, &input, keys);
+            let spans = spans(&input, keys, slot.limit(self.layout.default_limit));
             self.facts.grow(read_bytes(&values, &spans))?;
             let shown = self.children(Descent { level, child, parts: true }, &values, &spans, nodes)?;
             read.push(AttributeRead { slot: SlotRef::Found(Box::new(slot)), values, spans, shown });
         }
-        cut.for_each(|attribute| self.pull.governor.warn(truncated(&attribute, false)));
         let Some(numbers) = &keys.of_node else { return Ok(found.entities) };
         let mut uses = vec![0_u32; found.entities.len()];
         numbers.iter().for_each(|number| uses[*number as usize] += 1);

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use super::super::layout::PatternLevel;
 use super::assemble::{ENTRY_BYTES, id_form, own_bytes};
 use super::facts::{FactReader, Values};
-use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Wildcard};
+use crate::syntax::pull_pattern::Wildcard;
 use crate::values::datum::value_to_edn;
 
 /// The number of entities that are scanned between two cancellation checks.
@@ -25,8 +25,6 @@ pub(super) struct WildcardFacts {
     /// one for each entity
     pub(super) entities: Vec<Entries>,
     pub(super) components: BTreeMap<AttrId, (Arc<Attribute>, Values)>,
-    /// the other attributes of which some entity has more values than are shown
-    pub(super) truncated: BTreeMap<AttrId, Arc<Attribute>>,
 }
 
 /// The map entries of one entity, without its components.
@@ -72,8 +70,14 @@ impl FactReader<'_, '_> {
                     let (_, (inputs, values)) = found.components.entry(a).or_insert_with(new);
                     inputs.push(input as u32);
                     values.push(value);
-                } else if !entity.add(attribute, &value, level.wildcard, &mut key_of) {
-                    found.truncated.entry(a).or_insert_with(|| attribute.clone());
+                } else {
+                    entity.add(
+                        attribute,
+                        &value,
+                        level.wildcard,
+                        self.pull.layout.default_limit,
+                        &mut key_of,
+                    );
                 }
             }
             self.grow(batch.rows * size_of::<u32>() + entity.bytes - before).map(|()| true)
@@ -83,14 +87,15 @@ impl FactReader<'_, '_> {
 }
 
 impl Entries {
-    /// Adds a value, unless the attribute has one already and allows no more. False if it exceeds the default limit.
+    /// Adds a value, unless the attribute has as many as its cardinality or `limit` allows.
     fn add(
         &mut self,
         attribute: &Attribute,
         value: &ValueRef<'_>,
         wildcard: Option<Wildcard>,
+        limit: usize,
         key_of: impl FnOnce(&Attribute) -> Edn,
-    ) -> bool {
+    ) {
         let is_many = attribute.cardinality == Cardinality::Many;
         let mut form = || {
             let form = if attribute.is_ref() { id_form(value, wildcard) } else { value_to_edn(value) };
@@ -109,12 +114,10 @@ impl Entries {
                 self.entries.insert(at, (attribute.id, key_of(attribute), value));
             }
             Ok(at) => match &mut self.entries[at].2.node {
-                Node::Vector(items) if is_many && items.len() as i64 == DEFAULT_LIMIT => return false,
-                Node::Vector(items) if is_many => items.push(form()),
+                Node::Vector(items) if is_many && items.len() < limit => items.push(form()),
                 _ => {}
             },
         }
-        true
     }
 }
 

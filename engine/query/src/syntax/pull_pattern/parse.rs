@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
+use annals_edn::{Code, Dialect, Edn, Error, Keyword, Node, Symbol};
 
 use super::{Ignored, Limit, Order, Pattern, Spec, Sub, Wildcard, Xform};
 use crate::syntax::ast::At;
@@ -37,6 +37,7 @@ fn pattern(form: &Edn) -> Result<Pattern, Error> {
         specs: Vec::with_capacity(items.len()),
         ignored: Vec::new(),
         quoted: None,
+        dialect: Dialect::Native,
     };
     if form.as_map().is_some_and(|entries| !entries.is_empty()) {
         pattern.ignored.push(Ignored::Map(At(form.span)));
