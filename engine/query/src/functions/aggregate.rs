@@ -67,7 +67,7 @@ impl Aggregate {
             Aggregate::MaxN(n) => group.first(n, true),
             Aggregate::Sum => Sums::of(group)?.sum(),
             Aggregate::Avg => Ok(Datum::Value(Value::Double(Sums::of(group)?.avg()))),
-            Aggregate::Median => group.median(),
+            Aggregate::Median | Aggregate::ExactMedian => group.median(self),
             Aggregate::Variance => Ok(Datum::Value(Value::Double(group.variance()?))),
             Aggregate::Stddev => Ok(Datum::Value(Value::Double(group.variance()?.sqrt()))),
             Aggregate::Rand => Ok(group.draw(1, seed)?.pop().unwrap_or(Datum::Nil)),
@@ -135,7 +135,7 @@ impl Group<'_> {
         Ok(Datum::vector(self.data(&order)))
     }
 
-    fn median(&self) -> Result<Datum, Error> {
+    fn median(&self, aggregate: Aggregate) -> Result<Datum, Error> {
         for (at, &row) in self.rows.iter().enumerate() {
             Number::from_datum(&self.values.get(row as usize))?;
             every_bulk(at + 1, self.check)?;
@@ -145,7 +145,7 @@ impl Group<'_> {
         let middle = order.len() / 2;
         match order.len() % 2 {
             1 => Ok(at(middle)),
-            _ => between(&at(middle - 1), &at(middle)),
+            _ => between(aggregate, &at(middle - 1), &at(middle)),
         }
     }
 
@@ -196,13 +196,25 @@ impl Group<'_> {
     }
 }
 
-/// The median of two numbers.
-fn between(x: &Datum, y: &Datum) -> Result<Datum, Error> {
+/// The `median` of two numbers. The exact one of two integers is a double if it is not whole.
+fn between(median: Aggregate, x: &Datum, y: &Datum) -> Result<Datum, Error> {
     let (x, y) = (Number::from_datum(x)?, Number::from_datum(y)?);
-    let half = match (&x, &y) {
-        // The mean of two large longs fits in 64 bits even if their sum does not.
-        (Number::Long(x), Number::Long(y)) => Number::Long(((i128::from(*x) + i128::from(*y)) / 2) as i64),
-        _ => calculate(Arithmetic::Divide, &calculate(Arithmetic::Add, &x, &y)?, &Number::Long(2))?,
+    let is_exact = median == Aggregate::ExactMedian;
+    // The mean of two large longs fits in 64 bits even if their sum does not.
+    if let (Number::Long(x), Number::Long(y)) = (&x, &y) {
+        let sum = i128::from(*x) + i128::from(*y);
+        let has_fraction = is_exact && sum % 2 != 0;
+        return Ok(if has_fraction {
+            Value::Double(sum as f64 / 2.0).into()
+        } else {
+            Datum::long((sum / 2) as i64)
+        });
+    }
+    let half = match calculate(Arithmetic::Add, &x, &y)? {
+        ref sum @ Number::BigInt(ref digits) if is_exact && digits.bit(0) => {
+            Number::Double(sum.to_f64() / 2.0)
+        }
+        sum => calculate(Arithmetic::Divide, &sum, &Number::Long(2))?,
     };
     Ok(Datum::Value(half.into_value()))
 }

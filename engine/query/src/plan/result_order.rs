@@ -5,7 +5,6 @@ use annals_db::{Attribute, Schema, ValueType};
 
 use crate::batches::sort::SortKey;
 use crate::plan::logical::{Fixed, LogicalPlan};
-use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
 use crate::values::variable::VarId;
 
@@ -34,8 +33,7 @@ pub(crate) fn wanted_order(checked: &CheckedQuery, logic: &LogicalPlan) -> Optio
     if query.aggregates() || !logic.stages.is_empty() {
         return None;
     }
-    let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
-    let rows = if once { Some(1) } else { query.limit }.map(|limit| limit.saturating_add(query.offset));
+    let rows = query.rows_needed().map(|limit| limit.saturating_add(query.offset));
     let asked = query.sort_keys().map(|key| (query.sorted_var(key.column), key));
     let basis = query.basis();
     let canonical = checked.canonical.iter().map(|key| (basis[key.column], SortKey::index(key.column)));

@@ -350,8 +350,11 @@ impl NestedQueryRunner<'_> {
             None => return Ok(None),
         };
         Optimization::BatchedSubqueries.count();
-        let found = at_once.split(&questions, found, &self.budget().pace())?;
-        Answers::of(form, &kept.prepared, &args, self.ctx, found).map(Some)
+        let single = &kept.prepared.checked.query;
+        let (found, overfull) = at_once.split(single, &questions, found, &self.budget().pace())?;
+        let mut answers = Answers::of(form, &kept.prepared, &args, self.ctx, found)?;
+        answers.fail(&overfull, || single.too_many_rows());
+        Ok(Some(answers))
     }
 
     fn single(&self, query: &Edn, args: &[Argument], form: AnswerForm) -> Result<Answers, Error> {

@@ -44,6 +44,17 @@ pub(crate) struct SortedRows {
     pub order: Vec<u32>,
 }
 
+impl SortedRows {
+    /// The result of `query` if nothing matches, unless that is empty.
+    pub(crate) fn of_no_matches(query: &Query) -> Option<SortedRows> {
+        let column = |value: Datum| FrameColumn::Data(DatumColumn::from_data(vec![value]));
+        Some(SortedRows {
+            cols: query.row_of_no_matches()?.into_iter().map(column).collect(),
+            order: vec![0],
+        })
+    }
+}
+
 impl ResultBuilder<'_, '_> {
     /// Sorts and deduplicates a frame that contains all rows for each of its lead values.
     pub(crate) fn part(&self, frame: DataFrame) -> Result<OrderedRows, Error> {
@@ -129,6 +140,11 @@ impl ResultBuilder<'_, '_> {
             }
         }
         let mut groups = self.finish(groups)?;
+        if groups.rows == 0
+            && let Some(row) = SortedRows::of_no_matches(self.query)
+        {
+            return Ok(row);
+        }
         if let Some(first) = sort::candidates(&groups.cols, groups.rows, keys, wanted) {
             groups = groups.gather_all(&first);
         }

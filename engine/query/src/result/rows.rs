@@ -31,7 +31,6 @@ use crate::run::meter::{Meter, RunMeasurements};
 use crate::run::nested::{NestedQueries, NestedRun};
 use crate::run::pipeline::RunningPipeline;
 use crate::run::resources::Resources;
-use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
@@ -131,17 +130,17 @@ impl<'a> Rows<'a> {
         let query = &checked.query;
         let random = shape.aggregates && shape.elements.iter().any(group::is_random);
         let seed = if random { group::seed(checked, args) } else { 0 };
-        let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
-        let limit = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
         let position = position.cloned().unwrap_or_default();
         let start = position.lead.clone().filter(|_| plan.resumable);
         let skip = match &start {
             Some(_) => position.with_lead,
             None => query.offset + position.rows,
         };
-        let left = limit.saturating_sub(position.rows);
-        let state = if bound.nothing || left == 0 {
+        let left = query.rows_returned().saturating_sub(position.rows);
+        let state = if left == 0 {
             ResultState::Done
+        } else if bound.nothing {
+            SortedRows::of_no_matches(query).map_or(ResultState::Done, |row| ResultState::Sorted(row, 0))
         } else {
             ResultState::Pulling(DataFrame::empty(0))
         };
@@ -183,7 +182,7 @@ impl<'a> Rows<'a> {
     ///
     /// # Errors
     /// If a function failed on a returned row, a limit was exceeded, the query was cancelled (`CANCELLED`), or the
-    /// store failed.
+    /// store failed. `TOO_MANY_ROWS` if a query for one row has found a second.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Result<Option<RowBatch>, Error> {
         match self.context.resources.clone() {
@@ -195,9 +194,9 @@ impl<'a> Rows<'a> {
     fn next_measured(&mut self) -> Result<Option<RowBatch>, Error> {
         // Result building is measured as step `steps`, and the whole run as step `steps + 1`.
         let (whole, meter) = (self.plan.steps + 1, self.budget.meter.take());
-        let Some(meter) = meter else { return self.advance().map_err(|error| self.blamed(error)) };
+        let Some(meter) = meter else { return self.next_rows().map_err(|error| self.blamed(error)) };
         self.budget.meter = Some(meter.fresh());
-        let result = meter.measure(whole, || self.advance());
+        let result = meter.measure(whole, || self.next_rows());
         meter.absorb(self.budget.meter.take());
         self.budget.meter = Some(meter);
         result.map_err(|error| self.blamed(error))
@@ -212,6 +211,23 @@ impl<'a> Rows<'a> {
             .into_iter()
             .fold(error.with("operator", operator), |error, clause| error.with("clause", clause));
         at.into_iter().fold(error, Error::at)
+    }
+
+    fn next_rows(&mut self) -> Result<Option<RowBatch>, Error> {
+        if self.checked.query.multiplicity.rejects_second_row && self.left > 0 {
+            return self.only_row();
+        }
+        self.advance()
+    }
+
+    /// Returns the first row once it is known to be the only one.
+    #[inline(never)]
+    fn only_row(&mut self) -> Result<Option<RowBatch>, Error> {
+        self.left = 2;
+        let first = self.advance()?;
+        let has_second = first.is_some() && (self.left == 0 || self.advance()?.is_some());
+        self.left = 0;
+        if has_second { Err(self.checked.query.too_many_rows()) } else { Ok(first) }
     }
 
     fn advance(&mut self) -> Result<Option<RowBatch>, Error> {
@@ -263,10 +279,11 @@ impl<'a> Rows<'a> {
         Some(DataFrame { rows, cols, marks: Vec::new() })
     }
 
-    /// The value that `var` has in row number `number`, counted from 1; `None` if there is no such row.
+    /// The value that `var` has in row number `number`, counted from 1. `None` if there is no such row, or if a later row
+    /// would be an error.
     pub(crate) fn value_in_row(mut self, var: VarId, number: u64) -> Result<Option<Datum>, Error> {
         self.extra_column = self.shape.basis.iter().position(|known| *known == var);
-        let mut left = number;
+        let mut left = if self.checked.query.multiplicity.rejects_second_row { 0 } else { number };
         while self.extra_column.is_some()
             && left > 0
             && let Some(batch) = self.next()?

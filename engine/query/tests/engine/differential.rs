@@ -144,12 +144,13 @@ fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer>
     (8..16).map(|bits| within(1 << bits)).find(fits).into_iter().chain([within(1 << 30)]).collect()
 }
 
-/// For a query that the naive evaluator cannot answer, compares the runs that succeed or divide by zero.
+/// For a query that the naive evaluator cannot answer, compares the runs that succeed, divide by zero or have too many
+/// rows.
 fn check_plans(seen: &Seen, prepared: &Prepared, asked: &queries::Asked) {
     let (ctx, args) = (row_budget(MAX_PRODUCED), arguments(&seen.db, asked));
     let outcome = |answer: Answer| match answer.map_err(|error| error.code()) {
         Err(Code::Internal) => panic!("an internal error: {}", describe(seen, asked)),
-        Err(code) if code != Code::DivisionByZero => None,
+        Err(code) if !matches!(code, Code::DivisionByZero | Code::TooManyRows) => None,
         outcome => Some(outcome),
     };
     let Some(expected) = outcome(taken(prepared.run(&args, ctx))) else { return };

@@ -1,5 +1,6 @@
 //! Tests of the query engine through its public API: prepare, run, resume and cancel.
 
+mod aggregates;
 mod beyond;
 mod business;
 mod calls;
@@ -35,6 +36,7 @@ mod policy_feed;
 mod policy_model;
 mod policy_plans;
 mod policy_safety;
+mod pulls;
 mod random;
 mod refusals;
 mod reports;
@@ -45,6 +47,7 @@ mod samples;
 mod search;
 mod segments;
 mod shapes;
+mod single_rows;
 mod spread;
 mod sqlite;
 mod stream;

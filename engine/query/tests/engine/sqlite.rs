@@ -1,4 +1,6 @@
-//! Compares random left joins, optional filters, windows and orders with the same queries in SQLite.
+//! Compares random left joins, optional filters, windows, aggregates and orders with the same queries in SQLite.
+
+mod newcomer;
 
 use std::sync::Arc;
 
@@ -12,6 +14,13 @@ use crate::support::{all, apply, arguments, by_every_plan, index, prepared};
 
 const ORDERS: usize = 120;
 const CUSTOMERS: usize = 12;
+
+/// Whether the queries have rules on optional values, and collections in `given`.
+const COMPOSES_CONSTRUCTS: bool = false;
+
+const RULES: &str = "[(above ?x ?n) [(> ?x ?n)]]
+                     [(ranked ?c) [?c :c/rank ?rank] [(> ?rank 3)]]
+                     [(sale ?o ?amount) [?o :o/amount ?amount]]";
 
 /// A name, and the number of its values.
 type Column = (&'static str, usize);
@@ -71,12 +80,15 @@ struct Both {
     /// those that identify a row
     keys: Vec<String>,
     inputs: Vec<(String, String)>,
+    /// the columns that belong to the order itself
+    measures: Vec<String>,
 }
 
 impl Both {
     fn new() -> Both {
         let (clauses, sql) = ("[?o :o/id ?id]".to_owned(), "SELECT id FROM o".to_owned());
-        Both { clauses, sql, columns: vec!["id".into()], keys: vec!["id".into()], inputs: Vec::new() }
+        let id = vec!["id".to_owned()];
+        Both { clauses, sql, columns: id.clone(), keys: id.clone(), inputs: Vec::new(), measures: id }
     }
 
     fn column(&self, random: &mut Random) -> String {
@@ -96,7 +108,8 @@ impl Both {
         let (n, c) = (random.below(10), format!("?c{}", self.columns.len()));
         let (own, other) = (random.pick(&["amount", "day", "status"]), random.pick(&["rank", "region"]));
         let customer = "JOIN o ON o.id = s.id LEFT JOIN c ON c.id = o.customer";
-        match random.below(8) {
+        let kind = random.below(8);
+        let column = match kind {
             0 => self.bind(
                 &format!("[?o :o/{own} %]"),
                 own,
@@ -109,7 +122,7 @@ impl Both {
                 &format!("{customer} AND {other} < {n}"),
             ),
             4 => self.bind(
-                &format!("(optional [?o :o/customer {c}]) (optional [{c} :c/{other} %])"),
+                &format!("(optional [?o :o/customer {c}])\n(optional [{c} :c/{other} %])"),
                 other,
                 customer,
             ),
@@ -125,6 +138,9 @@ impl Both {
                 tag
             }
         };
+        if matches!(kind, 0..=2 | 6) {
+            self.measures.push(column);
+        }
     }
 
     fn function(&mut self, random: &mut Random) {
@@ -159,6 +175,37 @@ impl Both {
                 let is_present = random.chance(50);
                 self.inputs.push((input.clone(), if is_present { n.to_string() } else { "nil".to_owned() }));
                 (format!("(given {input} {clause})"), if is_present { condition } else { "1".to_owned() })
+            }
+        };
+        self.clauses += &format!("\n{clause}");
+        self.sql = format!("SELECT * FROM ({}) WHERE {condition}", self.sql);
+    }
+
+    /// A rule on a value that may be missing, or a `given` whose input is a collection.
+    fn composed_filter(&mut self, random: &mut Random) {
+        let (x, n, input) = (self.column(random), random.below(8), format!("?in{}", self.inputs.len()));
+        let customer = format!("?customer{}", self.clauses.len());
+        let ranked = "id IN (SELECT o.id FROM o JOIN c ON c.id = o.customer WHERE rank > 3)";
+        let (clause, condition) = match random.below(6) {
+            0 => (format!("(above ?{x} {n})"), format!("{x} > {n}")),
+            1 => (format!("(optional [?o :o/customer {customer}])\n(ranked {customer})"), ranked.to_owned()),
+            2 => (
+                format!("(optional [?o :o/customer {customer}])\n(not (ranked {customer}))"),
+                format!("NOT {ranked}"),
+            ),
+            kind => {
+                let list =
+                    Vec::from_iter((0..random.below(4)).map(|_| random.below(4).to_string())).join(", ");
+                let (attribute, rows) = match kind {
+                    3 => ("status", "id FROM o WHERE status"),
+                    _ => ("tag", "o FROM t WHERE tag"),
+                };
+                let (argument, condition) = match random.chance(75) {
+                    true => (format!("[{list}]"), format!("id IN (SELECT {rows} IN ({list}))")),
+                    false => ("nil".to_owned(), "1".to_owned()),
+                };
+                self.inputs.push((format!("[{input} ...]"), argument));
+                (format!("(given {input} [?o :o/{attribute} {input}])"), condition)
             }
         };
         self.clauses += &format!("\n{clause}");
@@ -221,18 +268,36 @@ impl Both {
             ),
         };
         let ((order, sql), limit) = (order(random, keys.into_iter()), [3, 20, 1000][random.below(3)]);
-        let (inputs, args): (Vec<String>, Vec<String>) = self.inputs.into_iter().unzip();
+        let (query, args) = self.query(&find, &format!("{order} :limit {limit}"), random);
+        (query, args, format!("SELECT {select} FROM ({}) {by} {sql} LIMIT {limit}", self.sql))
+    }
+
+    /// The query and its arguments. The clauses between two windows are shuffled.
+    fn query(&self, find: &str, order: &str, random: &mut Random) -> (String, String) {
+        let mut clauses = Vec::from_iter(self.clauses.lines());
+        for stage in clauses.split_mut(|clause| clause.starts_with("[(over")) {
+            (1..stage.len()).for_each(|at| stage.swap(at, random.below(at + 1)));
+        }
+        let (inputs, args): (Vec<String>, Vec<String>) = self.inputs.iter().cloned().unzip();
         let rules = ["amount", "day", "status"]
             .map(|name| format!("[({name} [?e] ?v) (optional [?e :o/{name} ?v])]"));
         (
-            format!(
-                "[:find {find} :in $ % {} :where {}\n{order} :limit {limit}]",
-                inputs.join(" "),
-                self.clauses
-            ),
-            format!("[{}] {}", rules.concat(), args.join(" ")),
-            format!("SELECT {select} FROM ({}) {by} {sql} LIMIT {limit}", self.sql),
+            format!("[:find {find} :in $ % {} :where {}\n{order}]", inputs.join(" "), clauses.join("\n")),
+            format!("[{} {RULES}] {}", rules.concat(), args.join(" ")),
         )
+    }
+
+    /// A join, followed by random ones of `steps`.
+    fn random(random: &mut Random, steps: &[fn(&mut Both, &mut Random)]) -> Both {
+        let (mut both, mut steps) = (Both::new(), steps.to_vec());
+        if COMPOSES_CONSTRUCTS {
+            steps.push(Both::composed_filter);
+        }
+        both.join(random);
+        for _ in 0..random.below(6) {
+            steps[random.below(steps.len())](&mut both, random);
+        }
+        both
     }
 }
 
@@ -275,12 +340,8 @@ fn random_reports_have_the_rows_of_sqlite() {
         let mut random = Random(seed);
         let (db, sqlite) = shop(&mut random);
         for _ in 0..60 {
-            let mut both = Both::new();
-            both.join(&mut random);
-            for _ in 0..random.below(6) {
-                let steps = [Both::join, Both::function, Both::filter, Both::filter, Both::window];
-                steps[random.below(steps.len())](&mut both, &mut random);
-            }
+            let steps = [Both::join, Both::function, Both::filter, Both::filter, Both::window];
+            let both = Both::random(&mut random, &steps);
             let (query, given, sql) = both.finish(&mut random);
             let (args, context) = (arguments(&db, &given), format!("{query}\n{given}\n{sql}"));
             let ours = Prepared::new(&annals_edn::Edn::string(&*query), &args)

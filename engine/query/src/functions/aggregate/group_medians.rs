@@ -8,6 +8,7 @@ use annals_edn::Error;
 use super::between;
 use crate::batches::frame::FrameColumn;
 use crate::batches::pace::{BULK, Check, every_bulk};
+use crate::functions::Aggregate;
 use crate::values::datum::{Datum, DatumColumn};
 
 /// The medians of `values`, whose groups are `ids` and have `counts` rows.
@@ -16,12 +17,13 @@ use crate::values::datum::{Datum, DatumColumn};
 /// # Errors
 /// Errors of `check`.
 pub(super) fn medians(
+    median: Aggregate,
     values: &FrameColumn,
     ids: &[u32],
     counts: &[u64],
     check: Check<'_>,
 ) -> Result<Option<Vec<Datum>>, Error> {
-    let rows = Rows { ids, counts, check };
+    let rows = Rows { median, ids, counts, check };
     Ok(Some(match values {
         FrameColumn::Data(DatumColumn::Stored(Column::Long(x))) => {
             rows.medians(x, |x| x, i64::cmp, Value::Long)?
@@ -49,6 +51,7 @@ fn flip_negative(bits: i64) -> i64 {
 
 /// The group of each row.
 struct Rows<'r> {
+    median: Aggregate,
     ids: &'r [u32],
     /// by group
     counts: &'r [u64],
@@ -85,7 +88,7 @@ impl Rows<'_> {
             (self.check)(len)?;
             let (less, middle, _) = group.select_nth_unstable_by(len / 2, order);
             match len.is_multiple_of(2).then(|| less.iter().max_by(|x, y| order(x, y))).flatten() {
-                Some(before) => between(&value(*before).into(), &value(*middle).into()),
+                Some(before) => between(self.median, &value(*before).into(), &value(*middle).into()),
                 None => Ok(value(*middle).into()),
             }
         };

@@ -215,8 +215,8 @@ impl HeldValues {
         of_one: OfOneGroup<'_>,
         check: Check<'_>,
     ) -> Result<DatumColumn, Error> {
-        if aggregate == Aggregate::Median
-            && let Some(medians) = medians(&self.values, &self.ids, counts, check)?
+        if matches!(aggregate, Aggregate::Median | Aggregate::ExactMedian)
+            && let Some(medians) = medians(aggregate, &self.values, &self.ids, counts, check)?
         {
             return Ok(DatumColumn::from_data(medians));
         }

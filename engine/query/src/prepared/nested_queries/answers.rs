@@ -114,11 +114,30 @@ impl Answers {
             self.errors.extend((results..).take(count).map(|number| (number, error.clone())));
             Answers::failed(self.form, count)
         });
+        self.errors.extend(more.errors.into_iter().map(|(number, error)| (results + number, error)));
         self.ends.extend(more.ends.iter().map(|end| rows + end));
         self.bytes += more.bytes;
         if more.rows.rows > 0 {
             self.rows.append(more.rows);
         }
+    }
+
+    /// Makes the results `numbers` fail. They are ascending, have one row each, and are the first to fail.
+    pub(super) fn fail(&mut self, numbers: &[u32], error: impl FnOnce() -> Error) {
+        if numbers.is_empty() {
+            return;
+        }
+        let (failed, error) = (self.rows.rows as u32, error());
+        let mut order = Vec::from_iter(0..failed);
+        for number in numbers {
+            let rows = self.rows_of(*number);
+            debug_assert_eq!(rows.len(), 1, "a failed result has one row");
+            order[rows.start as usize] = failed;
+            self.errors.push((*number, error.clone()));
+        }
+        self.rows.append(Answers::failed(self.form, 1).rows);
+        self.rows = self.rows.gather_all(&order);
+        self.bytes += numbers.len() * size_of::<(u32, Error)>();
     }
 
     fn failed(form: AnswerForm, count: usize) -> Answers {
@@ -177,8 +196,7 @@ fn values(
         let all: Vec<u32> = (0..found.rows as u32).collect();
         let column = |at: usize| found.cols.get(at).map_or_else(DatumColumn::empty, |col| pick(col, &all));
         let columns = (0..query.find.elements.len()).map(column).collect();
-        let mut shaper =
-            Shaper::new(prepared.checked(), args)?.cancelled_by(ctx.cancel).governed_by(ctx.governor());
+        let mut shaper = Shaper::new(prepared.checked(), args)?.within(&ctx);
         let mut cells = shaper.rows(&RowBatch { rows: found.rows, columns })?.into_iter();
         let answer = |rows: Range<usize>| {
             let rows = cells.by_ref().take(rows.len());

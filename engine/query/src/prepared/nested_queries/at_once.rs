@@ -21,6 +21,7 @@ use crate::functions::Operand;
 use crate::optimizations::Optimization;
 use crate::prepared::dialects::Dialects;
 use crate::prepared::{Parsed, Prepared, bind, parsed};
+use crate::result::builder::SortedRows;
 use crate::result::group::is_random;
 use crate::result::rows::Rows;
 use crate::result::shape::{Mode, ShapedPlan};
@@ -28,6 +29,7 @@ use crate::run::budget::QueryCtx;
 use crate::syntax::ast::{At, Binding, Clause, FindElem, FindShape, Input, Query, Term, Var, VarId};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
+use crate::values::saturating_usize;
 
 /// The batched form of a query, which takes its varying arguments as one relation.
 pub(super) struct AtOnce {
@@ -40,7 +42,7 @@ pub(super) struct AtOnce {
     part: AnswerPart,
 }
 
-/// The offset and limit that apply to the result of each argument tuple.
+/// The offset of the result of each argument tuple, and the number of rows after it that are needed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AnswerPart {
     skip: usize,
@@ -116,23 +118,37 @@ impl AtOnce {
         Ok(worth_it.then(|| take(prepared.rows(plan, bound, &args, ctx, None))))
     }
 
-    /// Divides the result for the input relation `questions` by input row, and applies the offset and limit to each.
+    /// Divides the result for the input relation `questions` by input row, and makes each part the result of `single`, the
+    /// query for one row. Also returns the input rows for which that has too many rows.
     pub(super) fn split(
         &self,
+        single: &Query,
         questions: &[DatumColumn],
         mut frame: DataFrame,
         check: Check<'_>,
-    ) -> Result<FoundRows, Error> {
+    ) -> Result<(FoundRows, Vec<u32>), Error> {
         let keys = if self.scaled.is_empty() { questions } else { &questions[questions.len() - 1..] };
         let count = keys[0].len();
         let groups = RowGroups::new(&question_numbers(keys, &mut frame)?, count, check)?;
+        let no_matches = SortedRows::of_no_matches(single).map(|row| {
+            frame.append(DataFrame { rows: 1, cols: row.cols, marks: Vec::new() });
+            frame.rows as u32 - 1
+        });
+        let returned = saturating_usize(single.rows_returned());
         let (mut order, mut ends) = (Vec::with_capacity(frame.rows), Vec::with_capacity(count));
+        let mut overfull = Vec::new();
         for number in 0..count as u32 {
-            order.extend(groups.of(number).iter().skip(self.part.skip).take(self.part.most));
+            let rows =
+                Some(groups.of(number)).filter(|rows| !rows.is_empty()).unwrap_or(no_matches.as_slice());
+            let rows = rows.get(self.part.skip..).unwrap_or_default();
+            if single.multiplicity.rejects_second_row && rows.len() > 1 {
+                overfull.push(number);
+            }
+            order.extend(rows.iter().take(returned));
             ends.push(order.len() as u32);
         }
-        let order = Some(order).filter(|order| order.len() < frame.rows || !is_identity(order));
-        Ok(FoundRows { frame, order, ends })
+        let order = Some(order).filter(|order| order.len() != frame.rows || !is_identity(order));
+        Ok((FoundRows { frame, order, ends }, overfull))
     }
 }
 
@@ -197,10 +213,10 @@ impl Prepared {
     ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
         let Parsed { query, rules, stored, dialects, depends_on_facts, counts } =
             parsed(query, args, dialects)?;
-        let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
-        let most = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
-        let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
-        let part = AnswerPart { skip: count(query.offset), most: count(most) };
+        // The query is not validated yet, so a second row may have to be detected.
+        let most =
+            if query.wants_one_row() { query.limit.unwrap_or(2).min(2) } else { query.rows_returned() };
+        let part = AnswerPart { skip: saturating_usize(query.offset), most: saturating_usize(most) };
         let Some(query) = taking_rows(query, varying, scaled).filter(|_| counts.is_empty()) else {
             return Ok(None);
         };
@@ -216,9 +232,7 @@ impl Prepared {
     pub(crate) fn expected(&self, args: &[Argument], ctx: QueryCtx<'_>) -> Result<f64, Error> {
         let bound = bind::bind(&self.checked, &self.logic, args)?;
         let ShapedPlan { plan, shape } = self.planned(&bound, ctx, None)?;
-        let query = &self.checked.query;
-        let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
-        let most = if once { 1 } else { query.limit.unwrap_or(u64::MAX) };
+        let most = self.checked.query.rows_needed().unwrap_or(u64::MAX);
         // A streamed run stops as soon as it reaches the limit.
         let share = if shape.mode == Mode::Whole { 1.0 } else { most as f64 / plan.root.rows.max(1.0) };
         Ok(plan.root.cost * share.min(1.0))
@@ -244,6 +258,7 @@ fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<
             *binding = rows.take().unwrap_or(Binding::Blank);
         }
     }
+    query.multiplicity.batched_input = varying.first().copied();
     query.find.shape = FindShape::Relation;
     query.find.elements.splice(0..0, vars.iter().map(|var| FindElem::Var(*var, At::default())));
     query.order_by.iter_mut().for_each(|key| key.column += vars.len());

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 
 use annals_db::{Batch, Columns, Db, EntityId, Index, Range, Value};
-use annals_edn::Edn;
+use annals_edn::{Dialect, Edn};
 use annals_query::ast::{
     Arg, Binding, Call, Clause, FindElem, FindShape, Input, Pattern, Query, Term, VarId,
 };
@@ -106,10 +106,14 @@ fn datum(argument: &Argument) -> Datum {
 /// The rows that the inputs bind, ids beside the identifiers given for them.
 fn inputs(checked: &CheckedQuery, db: &Db, args: &[Argument]) -> Vec<Row> {
     let mut rows = vec![Row::new()];
-    for (input, arg) in checked.query.inputs.iter().zip(args) {
+    for (at, (input, arg)) in checked.query.inputs.iter().zip(args).enumerate() {
         if let Input::Binding(binding, _) = input {
             let datum = datum(arg);
-            rows = rows.iter().flat_map(|row| bind(row, binding, &datum)).collect();
+            let bound = |row: &Row| match checked.query.multiplicity.position(at) {
+                Some(position) => numbered(bind(row, binding, &datum), position),
+                None => bind(row, binding, &datum),
+            };
+            rows = rows.iter().flat_map(bound).collect();
         }
     }
     for twin in &checked.given {
@@ -122,6 +126,11 @@ fn inputs(checked: &CheckedQuery, db: &Db, args: &[Argument]) -> Vec<Row> {
             row.insert(twin.resolved, resolved.unwrap_or(Datum::Nil));
         }
     }
+    rows
+}
+
+fn numbered(mut rows: Vec<Row>, position: VarId) -> Vec<Row> {
+    rows.iter_mut().zip(0..).for_each(|(row, number)| drop(row.insert(position, Datum::long(number))));
     rows
 }
 
@@ -346,7 +355,8 @@ impl Naive<'_> {
     fn nested(&self, query: &Edn, args: &[Datum]) -> Result<Datum, Unready> {
         let args = args.iter().cloned().map(Argument::Data);
         let args: Vec<Argument> = std::iter::once(Argument::Db(self.db.clone())).chain(args).collect();
-        let prepared = Prepared::new(query, &args).expect("nested queries of the test are sound");
+        let prepared = Prepared::with_dialect(query, &args, self.query.dialect)
+            .expect("nested queries of the test are sound");
         let mut known = Known { datoms: self.datoms.to_vec(), rules: BTreeMap::new() };
         let rows = answer(prepared.checked(), self.db, &mut known, &args).ok_or(Unready::TooMany)?;
         let first = |row: Vec<Datum>| row.into_iter().next();
@@ -387,7 +397,7 @@ fn only(row: &Row, vars: &[VarId]) -> Row {
 }
 
 /// Distinct by the find and `:with` variables, grouped and aggregated, `:with` dropped; sorted, the first left out and no
-/// more than are wanted. `None` where an aggregate fails.
+/// more than are wanted. `None` where an aggregate fails, or a query for one row has several.
 fn project(checked: &CheckedQuery, rows: &[Row]) -> Option<Vec<Vec<Datum>>> {
     let query = &checked.query;
     let (basis, elements) = (query.basis(), &query.find.elements);
@@ -423,10 +433,31 @@ fn project(checked: &CheckedQuery, rows: &[Row]) -> Option<Vec<Vec<Datum>>> {
         let rest = canonical.iter().map(|var| unscaled(&left[var]).cmp_index(&unscaled(&right[var])));
         asked.chain(rest).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
     });
+    if found.is_empty() {
+        found.extend(row_of_no_matches(query).map(|cells| (cells, Row::new())));
+    }
     let one = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
+    let left = (found.len() as u64).saturating_sub(query.offset).min(query.limit.unwrap_or(u64::MAX));
+    if one && left > 1 && query.dialect == Dialect::Native {
+        return None;
+    }
     let limit = query.limit.unwrap_or(u64::MAX).min(if one { 1 } else { u64::MAX });
     let rows = found.into_iter().skip(query.offset as usize).take(limit as usize);
     Some(rows.map(|(cells, _)| cells[..elements.len()].to_vec()).collect())
+}
+
+/// A native query that has a count and no grouping column has one row, even if nothing matches.
+fn row_of_no_matches(query: &Query) -> Option<Vec<Datum>> {
+    let cell = |elem: &FindElem| match elem {
+        FindElem::Aggregate { aggregate: Aggregate::Count | Aggregate::CountDistinct, .. } => {
+            Some(Datum::long(0))
+        }
+        FindElem::Aggregate { aggregate: Aggregate::Distinct, .. } => Some(Datum::set(Vec::new())),
+        FindElem::Aggregate { .. } => Some(Datum::Nil),
+        _ => None,
+    };
+    let cells: Vec<Datum> = query.find.elements.iter().map(cell).collect::<Option<_>>()?;
+    (cells.contains(&Datum::long(0)) && query.dialect == Dialect::Native).then_some(cells)
 }
 
 /// Decimals of one value are one, whatever their scale.
