@@ -23,7 +23,7 @@ const SCHEMA: &str = "[
  {:db/ident :booking/room :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/index true}
  {:db/ident :booking/guest :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
  {:db/ident :counter/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
-const BOOKED: &str = "[:find ?b . :in $ ?room :where [?b :booking/room ?room]]";
+const BOOKED: &str = "[:find ?b . :in $ ?room :where [?b :booking/room ?room] :limit 1]";
 const COUNTER: &str = "[:find ?n . :where [1 :counter/n ?n]]";
 
 const TABLES: &str = "create table booking (id bigserial primary key, room bigint, guest text);

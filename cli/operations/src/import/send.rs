@@ -373,7 +373,7 @@ impl<'a> Sender<'a> {
             if values.iter().any(|value| !is_plain(value)) {
                 return Ok(true);
             }
-            let query = format!("[:find ?v . :in $ [?v ...] :where [_ {attribute} ?v]]");
+            let query = format!("[:find ?v . :in $ [?v ...] :where [_ {attribute} ?v] :limit 1]");
             let values: Vec<String> = values.iter().map(ToString::to_string).collect();
             let args = [format!("[{}]", values.join(" "))];
             let mut found = self.client.query(self.database, &query, &args, &Read::default()).await?;

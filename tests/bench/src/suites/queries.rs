@@ -157,7 +157,7 @@ fn scalar(store: &Store, query: &str, name: &str) -> Result<Edn> {
 }
 
 fn artist_id(store: &Store, name: &str) -> Result<Edn> {
-    scalar(store, "[:find ?a . :in $ ?n :where [?a :artist/name ?n]]", name)
+    scalar(store, "[:find ?a . :in $ ?n :where [?a :artist/name ?n] :limit 1]", name)
 }
 
 fn releases(store: &Store, name: &str) -> Result<usize> {
