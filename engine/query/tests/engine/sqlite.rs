@@ -33,8 +33,9 @@ fn shop(random: &mut Random) -> (Db, Connection) {
             "{{:db/ident :{name} :db/valueType :db.type/{ty} :db/cardinality :db.cardinality/{cardinality} :db/index true}}"
         )
     };
-    let longs = ["o/id", "o/amount", "o/day", "o/status", "c/id", "c/rank", "c/region"]
-        .map(|name| (name, "long", "one"));
+    let longs = ["o/id", "o/amount", "o/day", "o/status", "c/id", "c/rank", "c/region"].map(|name| {
+        (name, "long", if name.ends_with("/id") { "one :db/unique :db.unique/value" } else { "one" })
+    });
     let schema =
         longs.into_iter().chain([("o/customer", "ref", "one"), ("o/tag", "long", "many")]).map(attribute);
     let mut sql = "CREATE TABLE o (id, amount, day, status, customer); CREATE TABLE c (id, rank, region);

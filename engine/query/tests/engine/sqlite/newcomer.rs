@@ -1,4 +1,4 @@
-//! Aggregates as someone who knows only SQL writes them, without `:with`. Each has SQLite's result or is rejected.
+//! Reports as someone who knows only SQL writes them, without `:with`. Each has SQLite's result or is rejected.
 
 use annals_edn::{Code, Edn};
 use annals_query::Prepared;
@@ -67,8 +67,19 @@ impl Both {
         }
     }
 
-    /// The query, its arguments, and the SQL.
+    /// All rows, in the order of their keys.
+    fn listing(self, random: &mut Random) -> (String, String, String) {
+        let find = String::from_iter(self.columns.iter().map(|name| format!("?{name} ")));
+        let (ours, theirs) = order(random, self.keys.iter().cloned());
+        let (query, args) = self.query(&find, &ours, random);
+        (query, args, format!("SELECT * FROM ({}) {theirs}", self.sql))
+    }
+
+    /// The query, its arguments, and the SQL. Half of the queries have aggregates.
     fn report(self, random: &mut Random) -> (String, String, String) {
+        if random.chance(50) {
+            return self.listing(random);
+        }
         let count = if random.chance(30) { 2 } else { 1 };
         let (find, selected): (Vec<String>, Vec<String>) = (0..count).map(|_| self.aggregate(random)).unzip();
         let (find, selected) = (find.join(" "), selected.join(", "));
@@ -86,12 +97,12 @@ impl Both {
 }
 
 #[test]
-fn an_aggregate_without_with_equals_that_of_sqlite_or_is_rejected() {
+fn a_report_without_with_has_the_rows_of_sqlite_or_is_rejected() {
     let (mut asked, mut rejected) = (0, 0);
     for seed in annals_seeds::seeds(0..6) {
         let mut random = Random(seed);
         let (db, sqlite) = shop(&mut random);
-        for _ in 0..60 {
+        for _ in 0..80 {
             let steps =
                 [Both::join, Both::other_join, Both::function, Both::filter, Both::filter, Both::window];
             let (query, given, sql) = Both::random(&mut random, &steps).report(&mut random);
@@ -104,7 +115,6 @@ fn an_aggregate_without_with_equals_that_of_sqlite_or_is_rejected() {
                 }
                 Err(error) => {
                     assert_eq!(error.code(), Code::AmbiguousAggregate, "{error}\n{context}");
-                    eprintln!("REJECTED {error:?}\n{query}");
                     rejected += 1;
                 }
             }
