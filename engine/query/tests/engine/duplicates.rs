@@ -24,7 +24,7 @@ fn equal_decimals_keep_their_scales_until_the_result() {
         arguments(&db, "[[(price ?e ?x) [?e :p/price ?x]] [(price ?e ?x) [?e :p/boss ?b] (price ?b ?x)]]");
     for (find, call, expected) in [
         ("?x ?n", "", "1M 0 1M 1"),
-        ("?n (count ?x)", "", "0 1 1 1"),
+        ("?n (count ?x) :with ?x", "", "0 1 1 1"),
         ("?s", "[(str ?n \"/\" ?x) ?s]", r#""0/1" "0/1.0" "0/1.00" "1/1" "1/1.0" "1/1.00""#),
     ] {
         for source in [

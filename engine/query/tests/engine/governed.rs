@@ -136,16 +136,16 @@ fn large_values_count_toward_the_memory_limit() {
     let numbers = "[(range 2000) [?k ...]]";
     let cases = [
         (
-            format!("[:find (count ?n) :in $ % :where {LONG} (grown ?long ?n _)]"),
+            format!("[:find (count ?n) :with ?n :in $ % :where {LONG} (grown ?long ?n _)]"),
             "[[(grown ?p ?n ?s) [(ground 0) ?n] [(identity ?p) ?s]]
            [(grown ?p ?n ?s) (grown ?p ?m _) [(< ?m 2000)] [(inc ?m) ?n] [(str ?n ?p) ?s]]]",
         ),
         (
-            "[:find (count ?n) :in $ % :where (grown 0 ?n _)]".to_owned(),
+            "[:find (count ?n) :with ?n :in $ % :where (grown 0 ?n _)]".to_owned(),
             "[[(grown ?z ?n ?v) [(identity ?z) ?n] [(range 1) ?v]]
            [(grown ?z ?n ?v) (grown ?z ?m ?w) [(< ?m 2000)] [(inc ?m) ?n] [(conj ?w ?n) ?v]]]",
         ),
-        (format!("[:find (count ?v) :where {numbers} [(range ?k) ?v]]"), ""),
+        (format!("[:find (count ?v) :with ?v :where {numbers} [(range ?k) ?v]]"), ""),
         ("[:find ?n :where [(range 1000000) ?v] [(count ?v) ?n]]".to_owned(), ""),
     ];
     for (query, rules) in cases {
@@ -161,7 +161,7 @@ fn groups_that_are_larger_than_their_rows_spill() {
     let many = "(sum ?v) (avg ?v) (median ?v) (variance ?v) (stddev ?v) (min 2 ?v) (max 2 ?v) (distinct ?v)";
     for (aggregates, spills) in [("(count ?v)", false), (many, true)] {
         let query = format!(
-            "[:find ?g {aggregates} :where [(range 5000) [?k ...]] [(quot ?k 1) ?g] [(mod ?k 7) ?v]]"
+            "[:find ?g {aggregates} :with ?v :where [(range 5000) [?k ...]] [(quot ?k 1) ?g] [(mod ?k 7) ?v]]"
         );
         let disk = Disk::default();
         let prepared = prepared(&query, &args).using(Resources::new(1).with_spill(disk.clone()).into());
@@ -174,7 +174,7 @@ fn groups_that_are_larger_than_their_rows_spill() {
 fn a_long_string_is_not_copied_for_each_row() {
     let args = arguments(&people(1), "");
     let query = format!(
-        "[:find ?s (count ?k) :where {LONG} [(range 3) [?n ...]] [(* ?n 999) ?end] [(subs ?long 0 ?end) ?s]
+        "[:find ?s (count ?k) :with ?k :where {LONG} [(range 3) [?n ...]] [(* ?n 999) ?end] [(subs ?long 0 ?end) ?s]
                                      [(range ?n 2000) [?k ...]] :order-by (count ?k) :desc]"
     );
     let prepared = prepared(&query, &args).using(Resources::new(1).with_spill(Disk::default()).into());

@@ -54,7 +54,7 @@ const QUESTIONS: [&str; 17] = [
     "[:find ?id ?v ?tx :where [?e :row/org _ ?tx] [?e ATTR ?v ?tx] [?e :row/id ?id]]",
     "[:find ?tx :where [?tx :audit/user] (not-join [?tx] [_ ATTR _ ?tx])]",
     "[:find ?tx ?n :where [?tx :audit/user ?n] [_ ATTR ?n ?tx]]",
-    "[:find ?at . :where [_ ATTR _ ?tx] [?tx :db/txInstant ?at]]",
+    "[:find ?at . :where [_ ATTR _ ?tx] [?tx :db/txInstant ?at] :limit 1]",
     "[:find (count ?v) ?tx :with ?e :where [?e ATTR ?v ?tx true]]",
     "[:find ?x ?at :where [?x :db/txInstant ?at] [?x :row/id] :order-by ?at :limit 2]",
 ];

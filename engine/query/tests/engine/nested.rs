@@ -229,7 +229,7 @@ fn the_first_rows_of_each_argument_survive_ties_and_duplicates() {
     for (found, rest) in [
         ("?x ?e", ":order-by [[?x :desc]] :limit 3"),
         ("[?x ...]", ":order-by [[?x :asc]] :limit 4 :offset 2"),
-        ("?m .", ":order-by [[?m :desc]]"),
+        ("?m .", ":order-by [[?m :desc]] :limit 1"),
     ] {
         let body = "[?e :p/nick ?k] [?e :p/age ?x] [?e :p/email ?m] [?e :p/name ?n] [(str ?n) ?a]";
         let call = format!("[(q [:find {found} :in $ ?a :where {body} {rest}] $o ?a) ?found]");
@@ -278,7 +278,7 @@ fn answers_take_no_more_memory_than_a_query_has() {
 fn the_latest_of_each_group_is_one_run_without_an_index_too() {
     let db = people(1000);
     let args = arguments(&db, "");
-    for found in ["(max ?s) .", "(max 1 ?s) .", "[?s ...]", "?s ?x", "(count ?x) .", "?x ."] {
+    for found in ["(max ?s) .", "(max 1 ?s) .", "[?s ...]", "?s ?x", "(count ?x) .", "?x . :limit 1"] {
         // 90 ages, which no index holds by value.
         for given in ["[_ :p/age ?a]", "[?e :p/age ?a] [?e :p/name ?n]"] {
             let query = format!(
@@ -303,13 +303,20 @@ fn what_one_index_range_answers_is_not_paired_with_everything() {
 }
 
 #[test]
-fn a_group_without_rows_is_no_row() {
+fn a_group_without_rows_has_a_row_only_if_it_is_counted() {
     let query = |found: &str| {
         format!(
             "[:find ?s ?n :in $ [?s ...] :where [(q [:find {found} :in $ ?s :where [?e :p/size ?s]] $ ?s) ?n]]"
         )
     };
-    for (found, rows) in [("(count ?e) .", 1), ("[(count ?e)]", 1), ("[?e ...]", 3), ("?e", 3)] {
+    for (found, rows) in [
+        ("(max ?e) .", 1),
+        ("[(max ?e)]", 1),
+        ("(count ?e) .", 3),
+        ("[(count ?e)]", 3),
+        ("[?e ...]", 3),
+        ("?e", 3),
+    ] {
         assert_eq!(
             answer(&people(400), &query(found), "[3 700 800]").expect("it runs").len(),
             rows,

@@ -268,8 +268,10 @@ fn the_latest_of_a_group_takes_linear_work_in_every_spelling() {
 #[test]
 fn repeated_patterns_in_a_branch_imply_a_bounded_number_of_comparisons() {
     let pair = "[?e :p/size ?x] [?e :p/size ?y] ";
-    let query =
-        format!("[:find ?x . :where {pair} (or (and {}) (and {pair})) :order-by ?x :desc]", pair.repeat(40));
+    let query = format!(
+        "[:find ?x . :where {pair} (or (and {}) (and {pair})) :order-by ?x :desc :limit 1]",
+        pair.repeat(40)
+    );
     let found = crate::support::answer(&crate::support::people(50), &query, "").expect("it runs");
     assert_eq!(found, [[annals_query::Datum::Value(annals_db::Value::Long(39))]]);
 }

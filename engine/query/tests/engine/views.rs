@@ -72,7 +72,7 @@ fn a_filter_hides_datoms_from_every_kind_of_read() {
     assert_eq!(answer_on(&open, "[:find ?v . :where [[:p/name \"ana\"] :p/age ?v]]"), "11");
     // By entity, by value, unknown attribute, lookup ref, pull, index.
     assert_eq!(answer_on(&open, "[:find ?e . :where [?e :p/name \"bob\"]]"), "nil");
-    assert_eq!(answer_on(&open, "[:find (count ?a) . :where [_ ?a \"bob\"]]"), "nil");
+    assert_eq!(answer_on(&open, "[:find (count ?a) . :where [_ ?a \"bob\"]]"), "0");
     let bob = read_one("[:p/name \"bob\"]").unwrap();
     let pattern = Pattern::parse(&read_one("[* {:p/_friend [:p/name]}]").unwrap()).unwrap();
     assert!(pull(&open, &pattern, &bob).unwrap().is_nil());
