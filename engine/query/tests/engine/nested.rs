@@ -158,7 +158,12 @@ fn decimals_and_tuples_are_batched_and_keep_their_scales() {
         (":amount", "(count ?e) .", "[?e :amount ?a]", true),
         (":amount", "(sum ?a) . :with ?e", "[?e :amount ?a]", true),
         (":amount", "[?s ...]", "[?e :amount ?a] [(str ?a) ?s]", true),
-        (":amount", "?s .", "[?e :amount ?a] (or-join [?a ?s] [(str ?a) ?s] [(ground \"z\") ?s])", true),
+        (
+            ":amount",
+            "?s . :limit 1",
+            "[?e :amount ?a] (or-join [?a ?s] [(str ?a) ?s] [(ground \"z\") ?s])",
+            true,
+        ),
         (":amount", "[?s ...]", "(or [?e :amount ?a] [?e :pair ?a]) [(str ?a) ?s]", false),
         (":pair", "[(count ?e) (max ?a)]", "[?e :pair ?a]", true),
     ] {
@@ -271,7 +276,7 @@ fn answers_take_no_more_memory_than_a_query_has() {
     assert_eq!(counted("[?o ...]", 1 << 30), Ok(Datum::long(1000)));
     assert_eq!(counted("[?o ...]", 1 << 22), Err(Code::MemoryBudgetExceeded));
     // What is found for all of them is too much, but not what is shown of it.
-    assert_eq!(counted("?o .", 1 << 22), Ok(Datum::long(1000)));
+    assert_eq!(counted("?o . :limit 1", 1 << 22), Ok(Datum::long(1000)));
 }
 
 #[test]
