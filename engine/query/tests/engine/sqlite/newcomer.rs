@@ -120,6 +120,5 @@ fn a_report_without_with_has_the_rows_of_sqlite_or_is_rejected() {
             }
         }
     }
-    eprintln!("RATIO {rejected} of {asked}");
     assert!(rejected * 10 <= asked, "{rejected} of {asked} queries were rejected");
 }
