@@ -18,9 +18,18 @@ impl Dialects {
         Dialects { own, bodies: Vec::new() }
     }
 
+    /// Records that the nested `query` is that of a stored function.
+    pub(super) fn add_body(&mut self, query: Edn) {
+        self.bodies.push(Arc::new((query, Dialect::Native)));
+    }
+
+    /// The dialect of the nested query `form`, if it is that of a stored function.
+    pub(super) fn of_body(&self, form: &Edn) -> Option<Dialect> {
+        self.bodies.iter().find(|body| body.0 == *form).map(|body| body.1)
+    }
+
     /// The dialects for the nested query `form`.
     pub(crate) fn of_nested(&self, form: &Edn) -> Dialects {
-        let stored = self.bodies.iter().find(|body| body.0 == *form);
-        Dialects { own: stored.map_or(self.own, |body| body.1), bodies: self.bodies.clone() }
+        Dialects { own: self.of_body(form).unwrap_or(self.own), ..self.clone() }
     }
 }

@@ -18,6 +18,8 @@ pub(crate) struct Linked {
     pub(crate) query: Edn,
     /// the functions found, each with the index of the database argument that defines it
     pub(crate) found: Vec<(usize, Stored)>,
+    /// the query of each of them, as it appears in `query` or the rules
+    pub(crate) bodies: Vec<Edn>,
     /// a name is the ident of an entity without a function, which another database may have defined
     pub(crate) depends_on_facts: bool,
 }
@@ -43,12 +45,13 @@ pub(crate) fn link(query: &Edn, rules: &mut Option<Edn>, args: &[Argument]) -> R
         return Ok(None);
     }
     let Some((at, db)) = default_database(query, args)? else { return Ok(None) };
-    let mut linker = Linker { db, at, found: Vec::new(), depends_on_facts: false };
+    let mut linker = Linker { db, at, found: Vec::new(), bodies: Vec::new(), depends_on_facts: false };
     let query = linker.form(query)?;
     if let Some(form) = rules {
         *form = linker.form(form)?;
     }
-    Ok(Some(Linked { query, found: linker.found, depends_on_facts: linker.depends_on_facts }))
+    let Linker { found, bodies, depends_on_facts, .. } = linker;
+    Ok(Some(Linked { query, found, bodies, depends_on_facts }))
 }
 
 /// The database `$`. A history view has several versions of a function, so none can be called on it.
@@ -135,6 +138,7 @@ struct Linker<'a> {
     db: &'a Db,
     at: usize,
     found: Vec<(usize, Stored)>,
+    bodies: Vec<Edn>,
     depends_on_facts: bool,
 }
 
@@ -210,7 +214,7 @@ impl Linker<'_> {
         let rules = ask.rules().cloned().unwrap_or_else(Edn::nil);
         let spelled = Edn::vector(vec![ask.query.clone(), rules, Edn::new(Node::Symbol(name.clone()))]);
         let call = vec![Edn::symbol(STORED_AGGREGATE), spelled, arg.clone()];
-        self.find(&stored);
+        self.find(&stored, &ask.query);
         Ok(Edn { node: Node::List(call), span: form.span })
     }
 
@@ -233,9 +237,10 @@ impl Linker<'_> {
     }
 
     /// Records a function that the query depends on.
-    fn find(&mut self, stored: &Stored) {
+    fn find(&mut self, stored: &Stored, query: &Edn) {
         if !self.found.iter().any(|(_, known)| known == stored) {
             self.found.push((self.at, stored.clone()));
+            self.bodies.push(query.clone());
         }
     }
 
@@ -251,7 +256,7 @@ impl Linker<'_> {
         let quoted = Edn::list(vec![Edn::symbol("quote"), ask.query.clone()]);
         let mut call = vec![Edn::symbol("q"), quoted, Edn::symbol("$")];
         call.extend(ask.arguments(args));
-        self.find(&stored);
+        self.find(&stored, &ask.query);
         Ok(Some(Node::List(call)))
     }
 }
