@@ -14,6 +14,7 @@ mod bits;
 mod calendar;
 mod callee;
 mod collections;
+pub(crate) mod comparands;
 mod conditionals;
 mod database;
 mod decimals;
@@ -111,6 +112,10 @@ pub enum Function {
     TxData,
     /// Resolves a value for a position of a database pattern. Only the planner creates this call.
     Identify(Role),
+    /// Resolves the identifiers in a value that is compared with a reference. Only validation creates this call.
+    Resolve,
+    /// Makes a vector a set, so that `contains?` tests its elements. Only validation creates this call.
+    Members,
     /// Any other pure function.
     Scalar(Scalar),
 }

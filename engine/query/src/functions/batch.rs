@@ -100,6 +100,7 @@ impl Function {
             Function::Ground => Ok(args[0].clone()),
             Function::Tuple => Ok(Datum::vector(args.to_vec())),
             Function::Untuple => untuple(&args[0]),
+            Function::Members => Ok(super::comparands::members(&args[0])),
             Function::Scalar(scalar) => match scalar.entry().eval {
                 Eval::OfValues(eval) => eval(args),
                 Eval::Expanding(eval, bytes) => reserve(nested, bytes(args)).and_then(|()| eval(args)),

@@ -34,6 +34,7 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
             _ => None,
         },
         Function::Identify(role) => identify_column(role, args),
+        Function::Resolve => identify_column(Role::Entity, args),
         _ => None,
     };
     if let Some(done) = done {
@@ -184,6 +185,7 @@ fn one(
             Ok(actor.map(|actor| Value::String(actor.principal.clone())).into())
         }
         Function::Claim => claim(database(function, operands)?, &args[1]),
+        Function::Resolve => super::comparands::resolve(database(function, operands)?, &args[1], args.get(2)),
         Function::Identify(role) => {
             Ok(identify::found(database(function, operands)?, role, &args[1])?.into())
         }

@@ -140,6 +140,7 @@ impl Function {
                 | Function::TxIds
                 | Function::TxData
                 | Function::Identify(_)
+                | Function::Resolve
         )
     }
 
@@ -149,6 +150,8 @@ impl Function {
         match self {
             Function::Scalar(scalar) => scalar.entry().name,
             Function::Identify(_) => "identify",
+            Function::Resolve => "resolve",
+            Function::Members => "members",
             _ => SPECIAL.iter().find(|(_, function, _)| *function == self).map_or("?", |(name, _, _)| name),
         }
     }
