@@ -56,6 +56,7 @@ impl<'a> VariableNames<'a> {
         match self.fixed.get(&var) {
             Some(Fixed::Const(id)) => return constant(self.query.constant(*id)),
             Some(Fixed::Typed(given, _) | Fixed::Identifier(given, _)) => return self.of(*given),
+            Some(Fixed::Resolved(given, _) | Fixed::Members(given)) => return self.of(*given),
             Some(Fixed::Computed(at)) => match &self.logic.computed[*at] {
                 Computed::Operand(_, given) | Computed::Entities { idents: given, .. } => {
                     return self.of(*given);

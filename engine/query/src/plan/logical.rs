@@ -155,6 +155,10 @@ pub(crate) enum Fixed {
     Identifier(VarId, usize),
     /// another fixed variable's value, converted to this type; nil if it does not convert
     Typed(VarId, ValueType),
+    /// [`Function::Resolve`] of another fixed variable
+    Resolved(VarId, SourceId),
+    /// [`Function::Members`] of another fixed variable
+    Members(VarId),
     /// the exclusive upper bound of the strings prefixed by another fixed variable's value; nil if there is none
     After(VarId),
     /// a value that is computed from earlier ones: an index into [`LogicalPlan::computed`]

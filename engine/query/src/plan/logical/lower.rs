@@ -248,7 +248,10 @@ impl Lowering<'_> {
             Clause::Function(call, binding) => {
                 let call = self.call(call, scope);
                 let binding = self.binding(&call, binding, scope);
-                out.push(Node::Bind(call, binding));
+                match self.fixed_comparand(&call, &binding) {
+                    Some(fixed) => self.fixed.push(fixed),
+                    None => out.push(Node::Bind(call, binding)),
+                }
                 Ok(())
             }
             // An empty `not` keeps every row.

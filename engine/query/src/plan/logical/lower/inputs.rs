@@ -6,7 +6,7 @@ use annals_edn::{Code, Error};
 
 use super::{Lowering, Scope};
 use crate::functions::Function;
-use crate::plan::logical::{Conjunction, Fixed, InputPattern, Node};
+use crate::plan::logical::{Call, CallArg, Conjunction, Fixed, InputPattern, Node};
 use crate::syntax::ast::{Binding, Clause, GivenClause, Input, Or};
 use crate::syntax::constructs::{implied_call, is_present, with_inner_joins};
 use crate::values::variable::VarId;
@@ -57,6 +57,20 @@ impl Lowering<'_> {
         let given = self.given.iter().enumerate().filter(|(_, given)| given.given == var);
         let resolved = |at| if let Fixed::Absent(_) = value { value } else { Fixed::Given(at) };
         self.fixed.extend(given.map(|(i, given)| (given.resolved, resolved(i))));
+    }
+
+    /// The result of a call that adapts a fixed operand of a comparison. It is fixed too, even inside a `not` or an `or`,
+    /// so that the comparison can still use an index or a kernel.
+    pub(super) fn fixed_comparand(&self, call: &Call, binding: &Binding) -> Option<(VarId, Fixed)> {
+        let (of, fixed) = match (call.function, &call.args[..]) {
+            (Function::Resolve, &[CallArg::Source(source), CallArg::Var(of)]) => {
+                (of, Fixed::Resolved(of, source))
+            }
+            (Function::Members, &[CallArg::Var(of)]) => (of, Fixed::Members(of)),
+            _ => return None,
+        };
+        let is_present = |(var, from): &(VarId, Fixed)| *var == of && !matches!(from, Fixed::Absent(_));
+        self.fixed.iter().any(is_present).then_some((binding.vars().next()?, fixed))
     }
 
     fn rows_input(&mut self, input: usize, slots: Vec<Option<VarId>>, collection: bool) -> Node {

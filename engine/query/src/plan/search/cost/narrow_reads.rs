@@ -25,6 +25,7 @@ pub(crate) fn anchors(logic: &LogicalPlan, wanted: Option<WantedOrder>) -> Ancho
             Fixed::Const(_) | Fixed::Absent(_) => false,
             Fixed::Input(..) | Fixed::Given(_) | Fixed::Computed(_) => true,
             Fixed::Identifier(of, _) | Fixed::Typed(of, _) | Fixed::After(of) => arguments.has(*of),
+            Fixed::Resolved(of, _) | Fixed::Members(of) => arguments.has(*of),
         };
         arguments.extend(varies.then_some(*var));
     }
