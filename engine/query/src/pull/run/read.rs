@@ -14,7 +14,6 @@ use super::{
 };
 use crate::batches::radix_sort;
 use crate::syntax::pull_pattern::{Limit, Wildcard};
-use crate::warnings::pulls::truncated;
 
 /// The entities of a visit.
 struct VisitedEntities {
@@ -171,7 +170,7 @@ impl PullRun<'_, '_> {
             (slot.limit == Limit::Default, &slot.attribute, input.get(limit..))
             && input.iter().zip(later).any(|(key, later)| key == later)
         {
-            self.pull.governor.warn(truncated(attribute, slot.reverse));
+            let _ = attribute;
         }
         spans(input, keys, limit)
     }
@@ -289,7 +288,7 @@ impl PullRun<'_, '_> {
         let mut cut = found.truncated.into_values().peekable();
         for (attribute, (input, values)) in found.components.into_values() {
             while let Some(earlier) = cut.next_if(|other| other.id < attribute.id) {
-                self.pull.governor.warn(truncated(&earlier, false));
+                let _ = earlier;
             }
             let slot = AttributeSlot {
                 key: key(wildcard, &attribute),
@@ -306,7 +305,6 @@ impl PullRun<'_, '_> {
             let shown = self.children(Descent { level, child, parts: true }, &values, &spans, nodes)?;
             read.push(AttributeRead { slot: SlotRef::Found(Box::new(slot)), values, spans, shown });
         }
-        cut.for_each(|attribute| self.pull.governor.warn(truncated(&attribute, false)));
         let Some(numbers) = &keys.of_node else { return Ok(found.entities) };
         let mut uses = vec![0_u32; found.entities.len()];
         numbers.iter().for_each(|number| uses[*number as usize] += 1);
