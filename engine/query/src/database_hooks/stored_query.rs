@@ -142,14 +142,15 @@ fn entities(checked: &CheckedQuery, schema: &Schema) -> FxHashSet<Symbol> {
     vars.into_iter().map(|var| checked.query.name(var).clone()).collect()
 }
 
-/// Collects the entity arguments of `get-else`, `get-some` and `missing?`.
+/// Collects the entity arguments of `get-else`, `get-some` and `missing?`, and what is compared with a reference.
 fn of_calls(clauses: &[Clause], vars: &mut Vec<VarId>) {
     for clause in clauses {
         match clause {
             Clause::Predicate(call) | Clause::Function(call, _) => {
                 let reads =
                     matches!(call.function, Function::GetElse | Function::GetSome | Function::Missing);
-                if let (true, Some(Arg::Var(var))) = (reads, call.args.get(1)) {
+                let is_compared = call.function == Function::Resolve && call.args.len() == 2;
+                if let (true, Some(Arg::Var(var))) = (reads || is_compared, call.args.get(1)) {
                     vars.push(*var);
                 }
             }

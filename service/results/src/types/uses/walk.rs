@@ -194,6 +194,11 @@ impl Walk<'_> {
                 self.uses.type_tested.extend(first)
             }
             (Function::Query, ..) => self.nested(call, results),
+            (Function::Members, ..) => self.unite(first, results[0]),
+            (Function::Resolve, ..) => {
+                let value = self.operand(term(1));
+                self.unite(value, results[0]);
+            }
             (_, "identity" | "ground", _) => self.bind(first, binding, self.first),
             (function, ..) if matches!(function, Function::Arithmetic(_)) || NUMERIC.contains(&name) => {
                 self.number(results[0])
