@@ -5,7 +5,7 @@
 //!
 //! A file can use its own layer and the layers before it: `optimizations` (switches), `governor` (sharing a process),
 //! [`values`] (single values), [`batches`] (bulk operations), [`functions`] (query functions), [`syntax`] (parsing and validation),
-//! `warnings` (likely mistakes), [`sources`] (data sources), [`mod@pull`] (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output),
+//! [`sources`] (data sources), [`mod@pull`] (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output),
 //! [`result`] (result construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the
 //! database).
 //!
@@ -25,7 +25,6 @@ mod run;
 mod sources;
 mod syntax;
 mod values;
-mod warnings;
 
 pub use database_hooks::filter::filter;
 pub use database_hooks::functions::Datalog;
@@ -37,10 +36,10 @@ pub use governor::Governor;
 pub use governor::weighted_cache::{WeightedCache, limit_compiled_caches};
 pub use optimizations::{OPTIMIZATIONS, without_optimizations};
 pub use prepared::Prepared;
+pub use prepared::annotation;
 pub use prepared::answer::{self, Shaper, answer};
 pub use prepared::bounded_page::bound_page;
 pub use prepared::prepared_cell::{PreparedCell, PreparedWithNote};
-pub use prepared::{annotation, query_warnings};
 pub use pull::entity::{self, Entity, Navigated, entities};
 pub use pull::run::PullBatches;
 pub use pull::{IndexPull, Pattern, Pull, index_pull, pull, pull_many, pull_many_until};
@@ -57,5 +56,3 @@ pub use syntax::parse::{self, parse, parse_inputs, parse_text};
 pub use values::argument::Argument;
 pub use values::datum::{self, Datum, DatumColumn};
 pub use values::identify as resolve;
-pub use warnings::MAX_WARNINGS;
-pub use warnings::pulls::{ATTRIBUTE_ID, locate_truncation, pattern_warnings};

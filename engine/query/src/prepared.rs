@@ -9,6 +9,8 @@ mod argument_shape;
 pub(crate) mod bind;
 pub(crate) mod bounded_page;
 pub(crate) mod dialects;
+pub(crate) mod expectations;
+mod literal_subqueries;
 pub(crate) mod nested_queries;
 mod paging;
 pub(crate) mod plan_cache;
@@ -49,7 +51,6 @@ use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
-use crate::warnings::QueryChecks;
 
 /// A query that can run on any arguments of the shape it was prepared for.
 pub struct Prepared {
@@ -71,14 +72,12 @@ pub struct Prepared {
     bounded: OnceLock<Arc<Prepared>>,
     /// set in that form
     page: Option<WantedOrder>,
-    /// its likely mistakes, analyzed on first use
-    checks: OnceLock<QueryChecks>,
     /// see [`annotation`]
     annotation: OnceLock<Box<dyn Any + Send + Sync + UnwindSafe + RefUnwindSafe>>,
 }
 
 annals_db::thread_safe! {
-    Prepared: checked, logic, shapes, stored, dialects, plans, point, resources, fixed_bytes, bounded, page, checks,
+    Prepared: checked, logic, shapes, stored, dialects, plans, point, resources, fixed_bytes, bounded, page,
     annotation
 }
 
@@ -100,28 +99,51 @@ impl Prepared {
     }
 
     fn with_dialects(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Prepared, Error> {
-        let prepared = unless_missed(Prepared::of(parsed(query, args, dialects)?, args))?;
+        Prepared::compiled(query, args, input_shapes(args), dialects)
+    }
+
+    /// As [`Prepared::with_dialect`], for `inputs` that say more about the arguments than their values do.
+    pub(crate) fn with_shapes(
+        query: &Edn,
+        args: &[Argument],
+        inputs: Vec<InputShape>,
+        dialect: Dialect,
+    ) -> Result<Prepared, Error> {
+        Prepared::compiled(query, args, inputs, Dialects::new(dialect))
+    }
+
+    fn compiled(
+        query: &Edn,
+        args: &[Argument],
+        inputs: Vec<InputShape>,
+        dialects: Dialects,
+    ) -> Result<Prepared, Error> {
+        let prepared = unless_missed(Prepared::of_shapes(parsed(query, args, dialects)?, args, inputs))?;
         Ok(Prepared { fixed_bytes: prepared.fixed_bytes + size::compiled_bytes(query), ..prepared })
     }
 
     fn of(parsed: Parsed, args: &[Argument]) -> Result<Prepared, Error> {
+        Prepared::of_shapes(parsed, args, input_shapes(args))
+    }
+
+    fn of_shapes(parsed: Parsed, args: &[Argument], mut inputs: Vec<InputShape>) -> Result<Prepared, Error> {
         let Parsed { query: parsed, rules, stored, dialects, depends_on_facts, counts } = parsed;
-        let shape = |argument: &Argument| match argument {
-            Argument::Db(db) => InputShape::Db(db.schema().clone()),
-            _ => InputShape::Data,
-        };
-        let inputs: Vec<InputShape> = args.iter().map(shape).collect();
+        counts.iter().for_each(|(input, _)| inputs[*input] = InputShape::Count);
         let has_since = |at: &usize| matches!(&args[*at], Argument::Db(db) if db.view().since.is_some());
         // A query that is valid for every view is prepared once for all of them.
-        let (checked, recent) = match check(&parsed, rules.as_ref(), &inputs) {
+        let (mut checked, recent) = match check(&parsed, rules.as_ref(), &inputs) {
             Err(error) if error.code() == Code::InsufficientBinding => {
                 let recent = Vec::from_iter((0..args.len()).filter(has_since));
                 (check_for_views(&parsed, rules.as_ref(), &inputs, &recent)?, recent)
             }
             checked => (checked?, Vec::new()),
         };
-        let checked = Arc::new(checked);
         let logic = Arc::new(bind::lowered(&checked, args, true)?);
+        if parsed.dialect == Dialect::Native {
+            expectations::check_literals(&checked, args)?;
+            let nested = literal_subqueries::check(&checked, &dialects, args)?;
+            checked.departures.extend(nested);
+        }
         let mut shapes = shapes(&parsed, args, depends_on_facts);
         counts.into_iter().for_each(|(input, count)| shapes[input] = ArgumentShape::Count(count));
         for input in logic.nullable.inputs.iter().filter(|input| **input < args.len()) {
@@ -137,7 +159,7 @@ impl Prepared {
         // The logical plan may get a fallback of the same size.
         let fixed_bytes = 2 * size::logic_bytes(&logic) + forms.chain(bodies).sum::<usize>();
         Ok(Prepared {
-            checked,
+            checked: Arc::new(checked),
             logic,
             shapes,
             stored,
@@ -148,7 +170,6 @@ impl Prepared {
             fixed_bytes,
             bounded: OnceLock::new(),
             page: None,
-            checks: OnceLock::new(),
             annotation: OnceLock::new(),
         })
     }
@@ -388,10 +409,13 @@ impl Prepared {
     }
 }
 
-/// The likely mistakes in a run of `prepared` on `args`.
-#[must_use]
-pub fn query_warnings(prepared: &Prepared, args: &[Argument]) -> Vec<Error> {
-    prepared.checks.get_or_init(|| QueryChecks::new(&prepared.checked, args)).warnings(args)
+/// What validation needs to know about `args`.
+pub(crate) fn input_shapes(args: &[Argument]) -> Vec<InputShape> {
+    let shape = |argument: &Argument| match argument {
+        Argument::Db(db) => InputShape::Db(db.schema().clone()),
+        _ => InputShape::Data,
+    };
+    args.iter().map(shape).collect()
 }
 
 /// What a higher layer derives from `prepared` and the schemas that it fits, with `derive` on first use.
@@ -451,7 +475,7 @@ struct Parsed {
     counts: paging::Counts,
 }
 
-fn parsed(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Parsed, Error> {
+fn parsed(query: &Edn, args: &[Argument], mut dialects: Dialects) -> Result<Parsed, Error> {
     let held;
     let form = match &query.node {
         Form::Str(text) => {
@@ -477,6 +501,7 @@ fn parsed(query: &Edn, args: &[Argument], dialects: Dialects) -> Result<Parsed, 
         true => link(form, &mut rules, args)?,
         false => None,
     };
+    linked.iter().flat_map(|linked| &linked.bodies).for_each(|body| dialects.add_body(body.clone()));
     let depends_on_facts = linked.as_ref().is_some_and(|linked| linked.depends_on_facts);
     let (spelled, stored) = linked.map(|linked| (linked.query, linked.found)).unzip();
     let query = match known {

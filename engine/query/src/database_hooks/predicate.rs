@@ -18,13 +18,14 @@ use std::sync::Arc;
 
 use annals_db::schema::Fingerprint;
 use annals_db::{Actor, AttrId, Batch, Columns, Db, Function, Supervisor, Value};
-use annals_edn::{Edn, Error, Kind};
+use annals_edn::{Dialect, Edn, Error, Kind};
 use smallvec::SmallVec;
 
 use crate::functions::Function as Callee;
 use crate::functions::policies::with_keywords;
 use crate::prepared::prepared_cell::PreparedCell;
 use crate::syntax::ast::{Binding, Input, SourceId};
+use crate::syntax::check::mistakes::check_parameters;
 use crate::syntax::check::{CheckedQuery, Role};
 use crate::values::datum::Datum;
 use crate::values::identify;
@@ -165,6 +166,7 @@ impl DatomPredicate {
         if checked.query.has_constructs() {
             return Err(compiled.blamed(unsupported_construct()));
         }
+        compiled.check_mistakes(checked, present).map_err(|error| compiled.blamed(error))?;
         let inputs = &checked.query.inputs[rows + 1..];
         // A filter that destructures an argument gets all of them as written, as it did in release ca32940.
         let is_plain =
@@ -176,6 +178,14 @@ impl DatomPredicate {
         let is_personal = |function| matches!(function, Callee::Principal | Callee::Claim | Callee::Query);
         compiled.reads_actor = checked.query.find_call(is_personal).is_some();
         Ok(compiled)
+    }
+
+    /// Rejects the mistakes that its query does not show.
+    fn check_mistakes(&self, checked: &CheckedQuery, present: &Db) -> Result<(), Error> {
+        if checked.query.dialect == Dialect::Native {
+            check_parameters(&checked.query, &self.call.unused)?;
+        }
+        self.check_constants(checked, States::of(present))
     }
 
     /// The values of its arguments for `actor`; `None` if its body may read more of the actor.

@@ -10,8 +10,10 @@ use annals_edn::{Code, Error, Node};
 use rustc_hash::FxHashSet;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::functions::comparands;
 use crate::plan::logical::lower::{KnownArguments, lower};
 use crate::plan::logical::{Fixed, InputPattern, LogicalPlan, Node as LogicNode};
+use crate::prepared::expectations::check_arguments;
 use crate::run::context::BoundArguments;
 use crate::run::context::{InputList, InputRows};
 use crate::sources::database::keys::value_of;
@@ -118,7 +120,10 @@ fn bound<'a>(
         });
     }
     let sources = QuerySources { kinds, window: None };
-    constants(query, &sources)?;
+    if checked.has_pattern_identifiers {
+        constants(query, &sources)?;
+    }
+    check_arguments(checked, args)?;
     let binder = Binder { checked, args, sources: &sources, sketch, beside };
     let Some((fixed, has_result)) = binder.fixed(logic)? else {
         let bound = bound(checked, fallback(checked, logic, args)?, args, beside)?;
@@ -299,6 +304,7 @@ impl Binder<'_, '_> {
             Fixed::Input(input, _) => self.unknown(input),
             Fixed::Given(at) => is_unknown(self.checked.given[at].given),
             Fixed::Typed(var, _) | Fixed::Identifier(var, _) | Fixed::After(var) => is_unknown(var),
+            Fixed::Resolved(var, _) | Fixed::Members(var) => is_unknown(var),
             Fixed::Computed(at) => logic.computed[at].inputs().into_iter().any(is_unknown),
         }
     }
@@ -321,6 +327,11 @@ impl Binder<'_, '_> {
                 let value = values.constant(var).and_then(Datum::value);
                 value.and_then(|value| identify::integer_or_same(ty, value)).into()
             }
+            Fixed::Resolved(var, source) => {
+                let db = self.sources.database(source).expect("only a database has references");
+                comparands::resolve(db, values.constant(var).unwrap_or(&Datum::Nil), None)?
+            }
+            Fixed::Members(var) => comparands::members(values.constant(var).unwrap_or(&Datum::Nil)),
             Fixed::After(var) => after(values.constant(var).and_then(Datum::value)).into(),
             Fixed::Input(input, slot) => {
                 self.input(input, slot).map_err(|error| self.at_input(error, input))?

@@ -2,7 +2,8 @@
 //!
 //! Reading order: [`arguments`] (inputs and their arguments), [`calls`] (rules and rule calls), [`components`]
 //! (recursion and stratification), [`scopes`] (the variables of `optional`, `given` and windows), [`safety`] (required
-//! bindings), [`nullable`] (what a nil does), [`canonical`] (result order) and [`given`] (inputs
+//! bindings), [`mistakes`] (comparisons and joins that cannot be meant), [`nullable`] (what a nil does),
+//! [`canonical`] (result order) and [`given`] (inputs
 //! that identify entities).
 
 mod arguments;
@@ -10,7 +11,7 @@ mod calls;
 mod canonical;
 mod components;
 mod given;
-mod mistakes;
+pub(crate) mod mistakes;
 mod multiplicity;
 pub(crate) mod nullable;
 mod safety;
@@ -23,7 +24,7 @@ pub(crate) use calls::visit;
 
 use std::sync::Arc;
 
-use annals_db::Schema;
+use annals_db::{Schema, ValueType};
 use annals_edn::{Dialect, Edn, Error, Span};
 
 use crate::syntax::ast::{ConstId, OrderKey, Query, SourceId, VarId};
@@ -34,6 +35,10 @@ pub use crate::values::identify::Role;
 pub enum InputShape {
     /// a database value
     Db(Arc<Schema>),
+    /// the limit or the offset, whose value has been written into the query
+    Count,
+    /// the datoms that a filter or a policy tests, with the type of each column if it has one
+    Columns(Vec<Option<ValueType>>),
     /// anything else
     Data,
 }
@@ -53,8 +58,12 @@ pub struct CheckedQuery {
     pub canonical: Vec<OrderKey>,
     /// for each source, whether it is a database
     pub databases: Vec<bool>,
-    /// The parts of its own text and its rules for which 0.3.0 can give another result.
+    /// The parts of its own text and its rules for which 0.3.0 can give another result. Preparing it adds those of its
+    /// literal subqueries.
     pub departures: Vec<Departure>,
+    pub(crate) expectations: mistakes::Expectations,
+    /// Whether a pattern has a constant that each run must resolve.
+    pub(crate) has_pattern_identifiers: bool,
 }
 
 /// A part of a query for which 0.3.0 can give another result. A stored body with one must be installed again.
@@ -117,13 +126,24 @@ pub(crate) fn check_for_views(
     let mut departures = Vec::new();
     scopes::resolve(&mut query, &mut departures)?;
     safety::check(&query, &databases, recent)?;
+    let mut expectations = mistakes::Expectations::default();
     if query.dialect == Dialect::Native {
-        mistakes::check(&mut query, inputs, &mut departures)?;
+        expectations = mistakes::check(&mut query, inputs, &mut departures)?;
         multiplicity::resolve(&mut query, inputs, &mut departures)?;
     }
     nullable::add_tests(&mut query);
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);
     let identifiers = given::constants(&query, &databases, inputs);
-    Ok(CheckedQuery { query, given, identifiers, canonical, databases, departures })
+    let has_pattern_identifiers = given::has_pattern_identifiers(&query);
+    Ok(CheckedQuery {
+        query,
+        given,
+        identifiers,
+        canonical,
+        databases,
+        departures,
+        expectations,
+        has_pattern_identifiers,
+    })
 }

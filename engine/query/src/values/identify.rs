@@ -164,7 +164,7 @@ pub fn attribute(db: &Db, datum: &Datum) -> Result<Arc<Attribute>, Error> {
     })
 }
 
-fn unknown_attribute(db: &Db, datum: &Datum) -> Error {
+pub(crate) fn unknown_attribute(db: &Db, datum: &Datum) -> Error {
     let error = Error::new(Code::NotAnEntity, format!("unknown attribute {}", show(datum)));
     let error = error.with("attribute", show(datum)).with("unresolved", "attribute");
     let Datum::Value(Value::Keyword(ident)) = datum else { return error };

@@ -146,7 +146,7 @@ fn pulls_of_many_entities() {
 fn time_that_has_passed_names_limit_and_step() {
     let db = people(300);
     let args = arguments(&db, "");
-    let prepared = prepared("[:find ?a ?b :where [?x :p/age ?a] [?y :p/size ?b]]", &args);
+    let prepared = prepared("[:find ?a ?b :where [?_x :p/age ?a] [?_y :p/size ?b]]", &args);
     let now = AtomicU64::new(0);
     let clock = || now.fetch_add(1_000_000, Ordering::Relaxed);
     let limits = QueryLimits { time: 2_000_000, ..QueryLimits::default() };

@@ -11,8 +11,9 @@ use annals_edn::Code;
 use annals_query::{Prepared, QueryCtx};
 use annals_seeds::{first_seed, scaled, seeds};
 
+use crate::compatible::{answer, prepared};
 use crate::random::Random;
-use crate::support::{all, answer, apply, arguments, counted, index, prepared, rest, try_apply};
+use crate::support::{all, apply, arguments, counted, index, rest, try_apply};
 
 const ONE: &str = ":db/cardinality :db.cardinality/one";
 const PAGE: &str =

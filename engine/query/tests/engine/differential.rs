@@ -108,7 +108,7 @@ fn answer(db: &Db, asked: &queries::Asked, text: &str) -> Answer {
 /// The answer, and the rows that were read and produced for it.
 fn worked(db: &Db, asked: &queries::Asked, text: &str) -> Result<(Vec<Vec<Datum>>, u64), Error> {
     let args = arguments(db, asked);
-    let prepared = Prepared::new(&read_one(text).expect("generated queries are EDN"), &args)?;
+    let prepared = crate::compatible::prepare(&read_one(text).expect("generated queries are EDN"), &args)?;
     let mut rows = prepared.run(&args, QueryCtx::default())?;
     let found = rest(&mut rows)?;
     let counters = rows.counters();
@@ -123,7 +123,7 @@ fn resumed(
     (first, seed): (usize, Option<u64>),
 ) -> Answer {
     let text = asked.limited(Some(first));
-    let part = Prepared::new(&read_one(&text).expect("generated queries are EDN"), args)?;
+    let part = crate::compatible::prepare(&read_one(&text).expect("generated queries are EDN"), args)?;
     let mut rows = match seed {
         Some(seed) => part.run_any_plan(args, QueryCtx::default(), seed)?,
         None => part.run(args, QueryCtx::default())?,
@@ -137,7 +137,7 @@ fn resumed(
 /// Answers in morsels of a row or so, with all memory and with so little as will do.
 fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer> {
     let resources = Resources::new(3).with_part_rows(1).with_spill(crate::disk::Disk::default());
-    let prepared = Prepared::new(form, args).expect("it was before").using(resources.into());
+    let prepared = crate::compatible::prepare(form, args).expect("it was before").using(resources.into());
     let within = |bytes| taken(prepared.run(args, memory_budget(bytes)));
     let fits =
         |answer: &Answer| !answer.as_ref().is_err_and(|error| error.code() == Code::MemoryBudgetExceeded);
@@ -181,7 +181,7 @@ fn ask(
 ) -> bool {
     let (db, args) = (&seen.db, arguments(&seen.db, asked));
     let form = read_one(&asked.text()).expect("generated queries are EDN");
-    let Ok(prepared) = Prepared::new(&form, &args) else { return false };
+    let Ok(prepared) = crate::compatible::prepare(&form, &args) else { return false };
     let Some(wanted) = naive::answer(prepared.checked(), db, known, &args) else {
         check_plans(seen, &prepared, asked);
         return false;
@@ -214,7 +214,8 @@ fn ask(
         );
     }
     let off = random_subset(&mut Random(first_plan));
-    let (other, _) = without_optimizations(&off, || taken(Prepared::new(&form, &args)?.run(&args, ctx)));
+    let (other, _) =
+        without_optimizations(&off, || taken(crate::compatible::prepare(&form, &args)?.run(&args, ctx)));
     counts.failed_unoptimized += usize::from(other.is_err());
     same(other, &format!("without {off:?}"));
     for answer in on_threads_and_disk(&form, &args) {

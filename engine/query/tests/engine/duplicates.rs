@@ -46,7 +46,7 @@ fn an_offset_counts_a_failed_row_once() {
     let db = people(300);
     let args = arguments(&db, "");
     // Each size has a row for each of the 300 people. Several people have size 0.
-    let clauses = "[_ :p/size ?s] [(quot 100 ?s) ?x] [?e :p/email ?m]";
+    let clauses = "[_ :p/size ?s] [(quot 100 ?s) ?x] [?_e :p/email ?m]";
     for (offset, expected) in [(299, "DIVISION_BY_ZERO"), (300, r#"1 100 "0@x""#), (3000, r#"10 10 "0@x""#)] {
         let query = format!(
             "[:find ?s ?x ?m :where {clauses} :order-by [[?s :asc] [?m :asc]] :offset {offset} :limit 1]"

@@ -23,7 +23,7 @@ const TESTS: &[(&str, &str)] = &[
     ("[:find ?e :where [?e :p/size 3] (or-join [?e] [?e :p/friend ?f] [?f :p/boss ?e])]", ""),
     ("[:find ?e :in $ % :where [?e :p/size 3] (above ?e ?b)]", RULES),
     ("[:find ?e :in $ % :where [?e :p/size 3] (odd ?e ?b)]", RULES),
-    ("[:find ?e :where [?e :p/size 3] [?x :p/nick ?k]]", ""),
+    ("[:find ?e :where [?e :p/size 3] [?_x :p/nick ?k]]", ""),
 ];
 
 /// Runs to the end; what each step of the query itself does, and how many rows it took and made.

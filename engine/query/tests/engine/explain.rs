@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use annals_edn::read_one;
 use annals_query::{Explanation, Position, QueryCtx, Timer};
 
-use crate::support::{arguments, people, prepared};
+use crate::compatible::prepared;
+use crate::support::{arguments, people};
 
 /// A name, a query, and its arguments after the database.
 const CASES: &[(&str, &str, &str)] = &[

@@ -11,8 +11,9 @@ use annals_query::without_optimizations;
 use annals_query::{Datalog, Datum, QueryCtx};
 use annals_seeds::seeds;
 
+use crate::compatible::{answer, prepared};
 use crate::random::Random;
-use crate::support::{all, answer, arguments, context, counted, index, index_remotely, prepared, rest};
+use crate::support::{all, arguments, context, counted, index, index_remotely, rest};
 
 const SCHEMA: &str = "[
  {:db/ident :row/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}

@@ -4,8 +4,9 @@ use annals_db::Db;
 use annals_query::QueryCtx;
 use annals_seeds::{first_seed, scaled};
 
+use crate::compatible::{answer, prepared};
 use crate::random::Random;
-use crate::support::{all, answer, apply, arguments, counted, people, prepared};
+use crate::support::{all, apply, arguments, counted, people};
 
 /// Attributes, each with values for a list.
 const VALUES: [(&str, [&str; 6]); 5] = [

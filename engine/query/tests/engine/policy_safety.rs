@@ -408,23 +408,15 @@ fn a_composite_is_hidden_with_its_member() {
 fn likely_mistakes_get_a_warning() {
     let docs = docs(Options::default());
     for (clauses, expected) in [
-        ("[?e :doc/name ?nmae] [?a :db/ident]", "the parameter ?name is not used"),
-        ("[?e :doc/name ?nmae] [?a :db/ident]", "the variable ?nmae is not connected"),
-        (
-            "(or-join [?e] [?e :doc/name ?name] [?e :doc/open true]) [?a :db/ident]",
-            "the parameter ?name is not used",
-        ),
+        ("[?e :doc/name ?title] [?a :db/ident]", "the parameter ?name is not used"),
+        ("[?e :doc/name ?title] [?a :db/ident]", "the variable ?title is not connected"),
         ("[?e :doc/name ?name]", "the parameter ?a is not used"),
         ("[?e :doc/name ?name] (not [?a :db/ident :secret/pai])", "nothing has the ident :secret/pai"),
         (
             "[?e :doc/level] [?a :db/ident] [?d :doc/name ?name] [?d :doc/open true]",
             "?name is not connected to the datom",
         ),
-        ("[?e :doc/name ?name] [(not= ?a :secret/pay)]", "write [?a :db/ident :the/name]"),
-        ("[?e :doc/name ?name] (not [(contains? #{:secret/pay} ?a)])", "always has the same result"),
         ("[?e :doc/name ?name] [(= ?a ?a)]", "(= ?a ?a) always has the same result"),
-        ("[?e :doc/name ?name] [?a :db/ident] (not [?e :doc/level \"9\"])", "compares :doc/level (long)"),
-        ("[?e :doc/name ?name] [?a :db/ident] [?e :doc/level ?l] [(< ?l \"5\")]", "< compares ?l (long)"),
     ] {
         let db = define(&docs, "?e ?a ?name", &format!(":where [{clauses}]"));
         let found = warnings(&db, "(p/read? ?e ?a ?claim/name)", "{}");

@@ -6,8 +6,9 @@
 use annals_db::{Db, Incarnation, Options};
 use annals_query::{Datum, QueryCtx};
 
+use crate::compatible::{answer, prepared};
 use crate::random::Random;
-use crate::support::{all, answer, apply, arguments, counted, index, prepared};
+use crate::support::{all, apply, arguments, counted, index};
 
 const ITEMS: usize = 2000;
 const GROUPS: usize = 40;

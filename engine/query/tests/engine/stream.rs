@@ -178,7 +178,7 @@ fn budgets_name_the_limit() {
         limits: QueryLimits { rows, bytes, ..QueryLimits::default() },
         ..QueryCtx::default()
     };
-    let prepared = prepared("[:find ?a ?b :where [?x :p/age ?a] [?y :p/size ?b]]", &args);
+    let prepared = prepared("[:find ?a ?b :where [?_x :p/age ?a] [?_y :p/size ?b]]", &args);
     let refused = |ctx| all(prepared.run(&args, ctx).expect("it starts")).expect_err("it is too much");
     let names = |error: &annals_edn::Error, operator: &str| {
         assert!(error.detail("operator").is_some_and(|value| value.contains(operator)), "{error:?}");

@@ -6,14 +6,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_db::range::BATCH_ROWS;
 use annals_db::unless_missed;
 use annals_db::{Batch, Column, Columns, Supervisor, Value};
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Dialect, Error};
 use rustc_hash::FxHashMap;
 
+use super::call::Given;
 use super::{DatomPredicate, OnFailure, Purpose, States, is_transient};
 use crate::batches::radix_sort;
 use crate::database_hooks::supervision::Supervision;
-use crate::prepared::Prepared;
+use crate::prepared::expectations::check_arguments;
+use crate::prepared::{Prepared, input_shapes};
 use crate::run::budget::{QueryCtx, QueryLimits};
+use crate::syntax::check::CheckedQuery;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -47,6 +50,16 @@ impl DatomPredicate {
         self.prepared_for(&self.arguments(states, &vec![Datum::Nil; self.call.given.len()]))
     }
 
+    /// Rejects a constant of the call that has the wrong type, or is an ident that does not exist.
+    pub(super) fn check_constants(&self, checked: &CheckedQuery, states: States<'_>) -> Result<(), Error> {
+        let mut args = self.arguments(states, &[]);
+        args.extend(self.call.given.iter().map(|given| match given {
+            Given::Constant(value) => Argument::Form(value.to_edn()),
+            Given::Principal | Given::Claim(_) => Argument::Data(Datum::Nil),
+        }));
+        check_arguments(checked, &args)
+    }
+
     /// Fails if the query would fail with these inputs on any datoms.
     pub(super) fn check_inputs(&self, states: States<'_>, inputs: &[Datum]) -> Result<(), Error> {
         let args = self.arguments(states, inputs);
@@ -67,7 +80,11 @@ impl DatomPredicate {
     }
 
     fn prepared_for(&self, args: &[Argument]) -> Result<Arc<Prepared>, Error> {
-        let prepare = || Ok((Prepared::new(&self.call.query, args)?, ()));
+        let prepare = || {
+            let mut inputs = input_shapes(args);
+            inputs[self.call.rows_input()] = self.call.rows_shape();
+            Ok((Prepared::with_shapes(&self.call.query, args, inputs, Dialect::Native)?, ()))
+        };
         Ok(self.prepared.get(args, |()| true, prepare)?.prepared.clone())
     }
 }

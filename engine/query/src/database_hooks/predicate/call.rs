@@ -5,10 +5,13 @@
 //! receives as many datom variables as the function has parameters. Its query is
 //! `[:find ?row :in $ % [[?row part …]] given … :where body]`, with only the parts that the body uses.
 
-use annals_db::{Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, Keyword, T, Value};
+use annals_db::{
+    Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, Keyword, T, Value, ValueType,
+};
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::Purpose;
+use crate::syntax::check::InputShape;
 use crate::syntax::parse::is_symbol;
 use crate::syntax::stored::link::link;
 use crate::syntax::stored::predicate::{Predicate, STATES, claim_name};
@@ -71,6 +74,14 @@ pub(super) struct CallQuery {
 }
 
 impl Part {
+    pub(super) fn value_type(self) -> Option<ValueType> {
+        match self {
+            Part::E | Part::A | Part::Tx => Some(ValueType::Ref),
+            Part::Added => Some(ValueType::Boolean),
+            Part::V => None,
+        }
+    }
+
     /// The component of a row as a word: an entity id, or 0 or 1 for `?added`. 0 for the value.
     pub(super) fn word(self, rows: &Batch, row: usize) -> u64 {
         match self {
@@ -228,6 +239,12 @@ impl CallQuery {
             unused: body.unused(),
             names: None,
         })
+    }
+
+    /// What validation needs to know about the rows.
+    pub(super) fn rows_shape(&self) -> InputShape {
+        let types = self.parts.iter().map(|part| part.value_type());
+        InputShape::Columns(std::iter::once(Some(ValueType::Long)).chain(types).collect())
     }
 
     /// The position of the rows among the inputs.

@@ -52,6 +52,19 @@ pub(super) enum Constant {
     Literal(Datum),
     /// the input with this index, or any of its elements if it is a collection
     Input(usize),
+    /// the result of [`Function::Resolve`] or [`Function::Members`] for these arguments
+    Comparand(Function, Vec<Constant>),
+}
+
+impl Constant {
+    /// The number of its references to `input`.
+    fn uses(&self, input: usize) -> usize {
+        match self {
+            Constant::Literal(_) => 0,
+            Constant::Input(at) => usize::from(*at == input),
+            Constant::Comparand(_, args) => args.iter().map(|arg| arg.uses(input)).sum(),
+        }
+    }
 }
 
 /// A clause with its rules inlined. Variables are numbered across all scopes.
@@ -130,7 +143,7 @@ impl Shape {
 impl Condition {
     /// How many places must agree on the value of an input. A negated or computed use counts as two.
     fn uses(&self, input: usize) -> usize {
-        let of = |constant: &Constant| usize::from(matches!(constant, Constant::Input(at) if *at == input));
+        let of = |constant: &Constant| constant.uses(input);
         match self {
             Condition::All(all) => all.iter().map(|inner| inner.uses(input)).sum(),
             Condition::Exists(both) => both.iter().map(|inner| inner.uses(input)).sum(),
@@ -157,7 +170,21 @@ impl Recognizer<'_> {
     }
 
     fn atoms(&mut self, clauses: &[Clause], scope: &mut Scope) -> Option<Vec<Atom>> {
-        clauses.iter().map(|clause| self.atom(clause, scope)).collect()
+        let mut atoms = Vec::with_capacity(clauses.len());
+        for clause in clauses {
+            match clause {
+                // It precedes the call that uses its result.
+                Clause::Function(call, Binding::Scalar(result))
+                    if matches!(call.function, Function::Resolve | Function::Members) =>
+                {
+                    let values = call.args.iter().filter(|arg| !matches!(arg, Arg::Source(_)));
+                    let args = values.map(|arg| self.constant(*arg, scope)).collect::<Option<_>>()?;
+                    scope.insert(*result, Slot::Constant(Constant::Comparand(call.function, args)));
+                }
+                _ => atoms.push(self.atom(clause, scope)?),
+            }
+        }
+        Some(atoms)
     }
 
     fn atom(&mut self, clause: &Clause, scope: &mut Scope) -> Option<Atom> {

@@ -62,6 +62,17 @@ pub(crate) fn constants(query: &Query, databases: &[bool], inputs: &[InputShape]
     found
 }
 
+/// Whether a pattern has a constant other than an id, or than the ident of its attribute.
+pub(crate) fn has_pattern_identifiers(query: &Query) -> bool {
+    let is_identifier = |(at, term): (usize, &Term)| match term {
+        Term::Const(id) if at == 1 => query.constant(*id).is_collection(),
+        Term::Const(id) => query.constant(*id).as_long().is_none(),
+        Term::Var(_) | Term::Blank => false,
+    };
+    let has_one = |clause: &Clause| matches!(clause, Clause::Pattern(it) if it.terms.iter().enumerate().any(is_identifier));
+    query.find_clause(has_one).is_some()
+}
+
 /// `caller` is the first source that a rule is called on. Rule bodies are assumed to read that one.
 fn add_constants(
     query: &Query,

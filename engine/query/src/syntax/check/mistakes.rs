@@ -1,10 +1,57 @@
-//! To be written.
+//! Gives a native query its one sensible meaning where Datomic's rules would give a constant outcome, and rejects it
+//! where there is none (docs/design/mistakes.md). It reads only the text and the schemas.
+//!
+//! Reading order: [`types`] (what is known about a value), [`results`] (what functions return), [`inference`] (the types
+//! of variables), [`subqueries`], [`comparisons`] (the checks), [`conversion`] (of literals), [`edits`] (of the query),
+//! [`usage`] (what inputs must be), [`literals`] (nil and variables in literals), [`joins`] (unjoined variables) and
+//! [`spelling`].
+
+mod comparisons;
+mod conversion;
+mod edits;
+mod inference;
+mod joins;
+mod literals;
+mod results;
+mod spelling;
+mod subqueries;
+mod types;
+mod usage;
 
 use annals_edn::Error;
 
 use super::{Departure, InputShape};
-use crate::syntax::ast::Query;
+use crate::syntax::ast::{Query, SourceId};
+pub(crate) use conversion::incomparable;
+use inference::Inference;
+pub(crate) use joins::check_parameters;
+pub(crate) use types::Types;
+pub(crate) use usage::{Expected, InputTest, LiteralTest, Part, Use};
 
-pub(super) fn check(_: &mut Query, _: &[InputShape], _: &mut Vec<Departure>) -> Result<(), Error> {
-    Ok(())
+/// The tests that need a database or the arguments, and what else preparing a query needs from this analysis.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Expectations {
+    /// They are applied when the query is prepared.
+    pub literals: Vec<LiteralTest>,
+    /// They are applied to the arguments of each run.
+    pub inputs: Vec<InputTest>,
+    /// By rule, a database that it is called on, if all of them have the same schema.
+    pub rule_sources: Vec<Option<SourceId>>,
+}
+
+/// Checks `query`, whose rule calls and scopes are resolved, and rewrites its comparisons.
+///
+/// # Errors
+/// `INCOMPARABLE_TYPES`, `UNJOINED_VARIABLE` or `INVALID_CLAUSE`.
+pub(super) fn check(
+    query: &mut Query,
+    inputs: &[InputShape],
+    departures: &mut Vec<Departure>,
+) -> Result<Expectations, Error> {
+    let inference = Inference::new(query, inputs);
+    inference.walk(&mut |scope, _, clause| literals::check(&inference, scope, clause))?;
+    joins::check(&inference)?;
+    let (edits, expectations) = comparisons::check(&inference)?;
+    edits.apply(query, departures);
+    Ok(expectations)
 }

@@ -11,7 +11,7 @@ use annals_query::ast::{
 };
 use annals_query::functions::compare::compare;
 use annals_query::functions::{Aggregate, Function};
-use annals_query::{Argument, CheckedQuery, Datum, DatumColumn, Prepared, resolve};
+use annals_query::{Argument, CheckedQuery, Datum, DatumColumn, resolve};
 
 type Row = BTreeMap<VarId, Datum>;
 
@@ -346,7 +346,8 @@ impl Naive<'_> {
     fn nested(&self, query: &Edn, args: &[Datum]) -> Result<Datum, Unready> {
         let args = args.iter().cloned().map(Argument::Data);
         let args: Vec<Argument> = std::iter::once(Argument::Db(self.db.clone())).chain(args).collect();
-        let prepared = Prepared::new(query, &args).expect("nested queries of the test are sound");
+        let prepared =
+            crate::compatible::prepare(query, &args).expect("nested queries of the test are sound");
         let mut known = Known { datoms: self.datoms.to_vec(), rules: BTreeMap::new() };
         let rows = answer(prepared.checked(), self.db, &mut known, &args).ok_or(Unready::TooMany)?;
         let first = |row: Vec<Datum>| row.into_iter().next();

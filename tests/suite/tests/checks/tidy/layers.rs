@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "engine/query",
-        "optimizations < governor < values < batches < functions < syntax < warnings < sources < pull < plan < run < \
+        "optimizations < governor < values < batches < functions < syntax < sources < pull < plan < run < \
          explain < result < prepared < database_hooks",
     ),
     ("engine/live", "rows < answer < subject < evaluate < explain < registry"),

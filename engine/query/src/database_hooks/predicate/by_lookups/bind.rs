@@ -11,6 +11,7 @@ use crate::database_hooks::predicate::call::Part;
 use crate::database_hooks::predicate::is_transient;
 use crate::database_hooks::predicate::memo::Memo;
 use crate::database_hooks::predicate::shape::{Condition, Constant, Shape};
+use crate::functions::{Function, comparands};
 use crate::values::datum::Datum;
 use crate::values::identify;
 
@@ -79,10 +80,7 @@ impl Binder<'_> {
                 }
                 _ => Test::Const(false),
             },
-            Condition::Call(function, args) => {
-                let args: Vec<Datum> = args.iter().flat_map(|arg| self.alternatives(arg)).collect();
-                Test::Const(function.call(&args)?.truthy())
-            }
+            Condition::Call(function, args) => Test::Const(function.call(&self.arguments(args)?)?.truthy()),
         })
     }
 
@@ -131,21 +129,37 @@ impl Binder<'_> {
         Ok(among(holders))
     }
 
+    /// The arguments of a call. No collection is among them, because a shape has none there.
+    fn arguments(&self, args: &[Constant]) -> Result<Vec<Datum>, Error> {
+        let mut values = Vec::with_capacity(args.len());
+        for arg in args {
+            values.extend(self.alternatives(arg)?);
+        }
+        Ok(values)
+    }
+
     /// The value of a constant, or the elements of a collection.
-    fn alternatives(&self, constant: &Constant) -> SmallVec<Datum, 1> {
-        match constant {
+    fn alternatives(&self, constant: &Constant) -> Result<SmallVec<Datum, 1>, Error> {
+        Ok(match constant {
             Constant::Literal(value) => SmallVec::from([value.clone()]),
             Constant::Input(at) if self.collections.contains(at) => {
                 self.inputs[*at].items().unwrap_or_default().into()
             }
             Constant::Input(at) => SmallVec::from([self.inputs[*at].clone()]),
-        }
+            Constant::Comparand(function, args) => {
+                let args = self.arguments(args)?;
+                SmallVec::from([match function {
+                    Function::Members => comparands::members(&args[0]),
+                    _ => comparands::resolve(self.db, &args[0], args.get(1))?,
+                }])
+            }
+        })
     }
 
     /// The entities that a constant identifies.
     fn entities(&self, constant: &Constant) -> Result<SmallVec<u64, 2>, Unbound> {
         let mut entities = SmallVec::new();
-        for value in self.alternatives(constant) {
+        for value in self.alternatives(constant)? {
             match (identify::entity(self.db, &value)?, constant) {
                 (None, Constant::Literal(_)) => return Err(Unbound::Irregular),
                 (found, _) => entities.extend(found.map(|e| e.0)),
@@ -163,7 +177,7 @@ impl Binder<'_> {
             Datum::Value(value) if Some(value.value_type()) == a.value_type => Ok(value),
             _ => Err(Unbound::Irregular),
         };
-        self.alternatives(constant).into_iter().map(typed).collect()
+        self.alternatives(constant)?.into_iter().map(typed).collect()
     }
 }
 

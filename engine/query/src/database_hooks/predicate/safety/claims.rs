@@ -12,6 +12,7 @@ use crate::functions::Function;
 use crate::functions::policies::{are_comparable, are_comparable_types, keys};
 use crate::syntax::ast::{Binding, VarId};
 use crate::values::datum::{Datum, show};
+use crate::values::identify;
 
 /// The uses of the claims of one predicate.
 pub(super) struct ClaimTypes {
@@ -150,7 +151,7 @@ impl Expected {
             Expected::Like(Operand::Type(ty), _) => format!("of the type {}", ty.name()),
             Expected::Like(Operand::Fixed(var), _) => format!("of the same type as {}", like(values.of(var))),
             Expected::Like(Operand::Unknown, _) => "a value".to_owned(),
-            Expected::Identifier => "an entity id, an ident or a lookup ref".to_owned(),
+            Expected::Identifier => "an entity id, an existing ident or a lookup ref".to_owned(),
             Expected::Keyed(Operand::Type(ty)) => format!("a set of values of the type {}", ty.name()),
             Expected::Keyed(_) => "a set of values like the one sought".to_owned(),
             Expected::KeyOf(var) => format!("of the same type as the keys of {}", like(values.of(var))),
@@ -189,7 +190,7 @@ impl Relation {
     }
 
     /// Whether the result of comparing values of these types depends on the values.
-    pub(super) fn relates(self, x: ValueType, y: ValueType) -> bool {
+    fn relates(self, x: ValueType, y: ValueType) -> bool {
         are_comparable_types(x, y, self == Relation::Order)
     }
 }
@@ -344,7 +345,12 @@ impl Collector<'_> {
         site: &Site,
     ) {
         let variable = self.flow.var(var);
-        self.require(var, Expected::Like(other, relation), is_critical, site);
+        // The query resolves what it compares with a reference. Where a mistake would grant access, only an id is trusted.
+        let expected = match (other, relation) {
+            (Operand::Type(ValueType::Ref), Relation::Equality) if !is_critical => Expected::Identifier,
+            _ => Expected::Like(other, relation),
+        };
+        self.require(var, expected, is_critical, site);
         let is_decided = variable.is_fixed && !matches!(other, Operand::Unknown);
         if variable.is_claim && is_critical && !is_decided {
             self.guards.add(site, guard);
@@ -364,7 +370,7 @@ impl Collector<'_> {
 }
 
 /// The type of a value that can be stored.
-pub(super) fn type_of(datum: &Datum) -> Option<ValueType> {
+fn type_of(datum: &Datum) -> Option<ValueType> {
     datum.value().map(Value::value_type)
 }
 
@@ -377,8 +383,11 @@ fn is_like_any(value: &Datum, others: &[Datum], relation: Relation) -> bool {
 
 fn is_identifier(db: &Db, value: &Value) -> bool {
     match value {
-        Value::Ref(_) | Value::Long(_) | Value::BigInt(_) | Value::Keyword(_) | Value::Symbol(_) => true,
-        Value::String(text) => text.starts_with(':'),
+        Value::Ref(_) | Value::Long(_) | Value::BigInt(_) => true,
+        // Under a negation, a misspelt ident would exclude nothing.
+        Value::Keyword(_) | Value::Symbol(_) | Value::String(_) => {
+            identify::entity(db, &value.clone().into()).is_ok_and(|found| found.is_some())
+        }
         Value::Tuple(slots) => match &**slots {
             [Some(Value::Keyword(ident)), Some(key)] => {
                 match db.schema().attribute_of(ident).and_then(|attribute| attribute.value_type) {

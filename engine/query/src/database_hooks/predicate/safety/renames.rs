@@ -153,6 +153,12 @@ fn identifiers(flow: &Flow) -> FxHashSet<Span> {
         Form::Pattern { terms, .. } => &terms[..2],
         Form::Call { function: Function::GetElse, args, .. } => &args[..3],
         Form::Call { function, args, .. } if function.reads() => &args[..],
+        Form::Call { function, args, .. }
+            if matches!(function.name(), "=" | "not=" | "contains?" | "get")
+                && args.iter().any(|arg| flow.var(*arg).value_type() == Some(ValueType::Ref)) =>
+        {
+            &args[..]
+        }
         _ => &[],
     });
     resolved.map(|var| flow.var(*var).span).collect()
@@ -177,7 +183,9 @@ fn takes_identifiers(flow: &Flow) -> bool {
                 || is_argument(v) && attribute.as_ref().is_some_and(|a| a.is_ref())
         }
         Form::Call { function, args, .. } => {
-            function.reads() && *function != Function::Claim && args.iter().any(is_argument)
+            let has_reference = args.iter().any(|arg| flow.var(*arg).value_type() == Some(ValueType::Ref));
+            (function.reads() && *function != Function::Claim || has_reference)
+                && args.iter().any(is_argument)
         }
         Form::Opaque(_) => false,
     })

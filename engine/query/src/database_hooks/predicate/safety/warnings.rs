@@ -1,9 +1,10 @@
-//! Likely mistakes in a policy's predicate: unused parameters, unconnected variables and constant comparisons.
+//! Likely mistakes in a policy's predicate that are valid in a query: unused parameters, unconnected variables, unknown
+//! values of `:db/ident` and constant comparisons.
 
 use annals_db::bootstrap::attr;
-use annals_db::{Schema, Value, ValueType};
+use annals_db::{Schema, Value};
 
-use super::claims::{Relation, type_of};
+use super::claims::Relation;
 use super::flow::{Atom, Flow, Form, Values, Variable};
 use crate::database_hooks::predicate::call::CallQuery;
 use crate::functions::Function;
@@ -30,7 +31,7 @@ pub(super) fn of(flow: &Flow, call: &CallQuery, schema: &Schema, values: &Values
     }
     warnings.extend(unconnected_caller(flow));
     warnings.extend(unknown_names(flow, schema, values));
-    warnings.extend(flow.atoms.iter().filter_map(|atom| constant_comparison(flow, atom, values)));
+    warnings.extend(flow.atoms.iter().filter_map(|atom| constant_comparison(flow, atom)));
     warnings
 }
 
@@ -95,69 +96,14 @@ fn unknown_names(flow: &Flow, schema: &Schema, values: &Values) -> Vec<String> {
     sought.filter_map(warning).collect()
 }
 
-/// A warning if the result of a comparison follows from the types of its operands, or from their identity.
-fn constant_comparison(flow: &Flow, atom: &Atom, values: &Values) -> Option<String> {
-    let describe = |var: VarId| flow.var(var).describe();
-    let (what, relation, x, y) = match &atom.form {
-        Form::Pattern { terms: [_, _, v, _], attribute: Some(attribute) } if !attribute.is_ref() => {
-            let sought = known_type(flow, *v, values).filter(|_| flow.var(*v).is_fixed)?;
-            let stored = (attribute.ident.to_string(), attribute.value_type?);
-            ("the pattern".to_owned(), Relation::Equality, stored, (describe(*v), sought))
-        }
-        Form::Call { function, args, .. } => {
-            let (name, &[x, y]) = (function.name(), &args[..]) else { return None };
-            if Relation::of(*function).is_some() || *function == Function::SameNumber {
-                let is_literal = |var| flow.var(var).literal.is_some();
-                if x == y || is_literal(x) && is_literal(y) {
-                    return Some(format!(
-                        "({name} {} {}) always has the same result",
-                        describe(x),
-                        describe(y)
-                    ));
-                }
-            }
-            let (relation, x_type) = match name {
-                "contains?" | "get" => (Relation::Equality, key_type(flow, x, values)?),
-                _ => (Relation::of(*function)?, known_type(flow, x, values)?),
-            };
-            (name.to_owned(), relation, (describe(x), x_type), (describe(y), known_type(flow, y, values)?))
-        }
-        _ => return None,
-    };
-    (!relation.relates(x.1, y.1)).then(|| {
-        let is_name = [x.1, y.1].contains(&ValueType::Ref) && [x.1, y.1].contains(&ValueType::Keyword);
-        let advice =
-            if is_name { "; to test the name of an entity, write [?a :db/ident :the/name]" } else { "" };
-        let (x, y) = (format!("{} ({})", x.0, type_name(x.1)), format!("{} ({})", y.0, type_name(y.1)));
-        format!("{what} compares {x} with {y}, so it always has the same result{advice}")
+/// A warning if a comparison has only literals, or the same variable twice.
+fn constant_comparison(flow: &Flow, atom: &Atom) -> Option<String> {
+    let Form::Call { function, args, .. } = &atom.form else { return None };
+    let &[x, y] = &args[..] else { return None };
+    let is_comparison = Relation::of(*function).is_some() || *function == Function::SameNumber;
+    let is_constant = x == y || [x, y].iter().all(|var| flow.var(*var).literal.is_some());
+    (is_comparison && is_constant).then(|| {
+        let (x, y) = (flow.var(x).describe(), flow.var(y).describe());
+        format!("({} {x} {y}) always has the same result", function.name())
     })
-}
-
-/// The type of all values of a variable. Claims have their own check.
-fn known_type(flow: &Flow, var: VarId, values: &Values) -> Option<ValueType> {
-    match flow.var(var) {
-        Variable { is_claim: true, .. } => None,
-        Variable { is_fixed: true, .. } => common_type(values.of(var)),
-        variable => variable.value_type(),
-    }
-}
-
-fn key_type(flow: &Flow, var: VarId, values: &Values) -> Option<ValueType> {
-    common_type(
-        &values
-            .of(var)
-            .iter()
-            .filter(|_| !flow.var(var).is_claim)
-            .filter_map(keys)
-            .flatten()
-            .collect::<Vec<_>>(),
-    )
-}
-
-fn common_type(values: &[Datum]) -> Option<ValueType> {
-    type_of(values.first()?).filter(|first| values.iter().all(|value| type_of(value) == Some(*first)))
-}
-
-fn type_name(ty: ValueType) -> &'static str {
-    if ty == ValueType::Ref { "entity id" } else { ty.name() }
 }

@@ -53,6 +53,7 @@ impl Flow {
         let query = parse(&call.query)?;
         let mut shapes = vec![InputShape::Db(schema.clone()); call.sources];
         shapes.resize(query.inputs.len(), InputShape::Data);
+        shapes[call.rows_input()] = call.rows_shape();
         let checked = &check(&query, Some(&call.rules), &shapes)?;
         let mut flattener =
             Flattener { flow: Flow::default(), schema, conjunctions: 0, has_construct: false };
@@ -103,14 +104,7 @@ impl Flattener<'_> {
             let variable = self.flow.var_mut(var);
             (variable.is_parameter, variable.is_any_value) = (true, *part == Part::V);
             variable.is_attribute = *part == Part::A;
-            variable.binders.push((
-                0,
-                match part {
-                    Part::E | Part::A | Part::Tx => Some(ValueType::Ref),
-                    Part::Added => Some(ValueType::Boolean),
-                    Part::V => None,
-                },
-            ));
+            variable.binders.push((0, part.value_type()));
         }
         for (given, binding) in call.given.iter().zip(bindings) {
             let binding = self.binding(binding, scope);
@@ -138,8 +132,9 @@ impl Flattener<'_> {
         let mut site = outer.clone();
         self.conjunctions += 1;
         site.conjunctions.push(self.conjunctions);
+        let clauses = self.written_clauses(clauses, scope);
         clauses.iter().for_each(|clause| self.note_attributes(clause, scope));
-        for clause in clauses {
+        for clause in &clauses {
             if let Clause::Predicate(Call { function, args, .. }) = clause
                 && TYPE_TESTS.contains(&function.name())
             {
@@ -152,6 +147,23 @@ impl Flattener<'_> {
                 self.clause(clause, scope, Site { span: clause.span(), ..site.clone() });
             }
         }
+    }
+
+    /// `clauses` without those that validation has added, whose results then stand for their arguments.
+    fn written_clauses<'c>(&mut self, clauses: &'c [Clause], scope: &mut Scope<'_>) -> Vec<&'c Clause> {
+        let mut written = Vec::with_capacity(clauses.len());
+        for clause in clauses {
+            match clause {
+                Clause::Function(call, Binding::Scalar(result))
+                    if matches!(call.function, Function::Resolve | Function::Members) =>
+                {
+                    let value = self.arg(call.args[usize::from(call.function.reads())], scope);
+                    scope.vars.insert(*result, value);
+                }
+                _ => written.push(clause),
+            }
+        }
+        written
     }
 
     /// Marks the variables that `clause` binds to an attribute or its name.

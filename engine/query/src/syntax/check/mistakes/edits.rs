@@ -1,0 +1,110 @@
+//! The changes that give comparisons their intended meaning. Each is a departure from 0.3.0.
+
+use annals_db::identify::show;
+use annals_edn::{Edn, Span, Symbol};
+use rustc_hash::FxHashMap;
+
+use crate::functions::Function;
+use crate::syntax::ast::{Arg, Binding, Call, Clause, ConstId, Query, SourceId, Var, VarId};
+use crate::syntax::check::Departure;
+
+/// Changes to a query that has not been modified since they were recorded.
+#[derive(Default)]
+pub(super) struct Edits {
+    constants: FxHashMap<ConstId, Edn>,
+    /// by the address of a call, which unlike its number is unique
+    arguments: FxHashMap<*const Call, Vec<(usize, Adaptation)>>,
+    departures: Vec<Departure>,
+}
+
+/// A function that is applied to an argument first.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Adaptation {
+    /// [`Function::Members`]
+    Members,
+    /// [`Function::Resolve`]
+    Resolve(SourceId),
+    /// The same, only in the rows in which this variable is a reference.
+    ResolveLike(SourceId, VarId),
+}
+
+impl Edits {
+    /// Replaces the constant `id`, which was `written`.
+    pub(super) fn replace(&mut self, id: ConstId, written: &Edn, form: Edn) {
+        self.depart(format!("{} is now read as {}", show(written), show(&form)), written.span);
+        self.constants.insert(id, Edn { span: written.span, ..form });
+    }
+
+    /// Applies `adaptation` to the argument of `call` at `position`, after the earlier ones.
+    pub(super) fn adapt(&mut self, query: &Query, call: &Call, position: usize, adaptation: Adaptation) {
+        let known = self.arguments.entry(call).or_default();
+        if known.contains(&(position, adaptation)) {
+            return;
+        }
+        known.push((position, adaptation));
+        let name = match call.args[position] {
+            Arg::Var(var) => query.name(var).to_string(),
+            Arg::Const(id) => show(query.constant(id)),
+            Arg::Source(_) => unreachable!("a data source is not compared"),
+        };
+        let message = match adaptation {
+            Adaptation::Members => format!("contains? now tests the elements of {name} if it is a vector"),
+            _ => format!("an ident or a lookup ref in {name} now equals the reference to its entity"),
+        };
+        self.depart(message, call.at.0);
+    }
+
+    pub(super) fn apply(mut self, query: &mut Query, departures: &mut Vec<Departure>) {
+        departures.append(&mut self.departures);
+        for (id, form) in self.constants.drain() {
+            query.constants[id.0 as usize].form = form;
+        }
+        let Query { clauses, rules, vars, .. } = query;
+        let branches = rules.iter_mut().flat_map(|rule| &mut rule.branches);
+        for clauses in std::iter::once(clauses).chain(branches.map(|branch| &mut branch.clauses)) {
+            self.apply_to(clauses, vars);
+        }
+        assert!(self.arguments.is_empty(), "no call has moved since its edit was recorded");
+    }
+
+    fn depart(&mut self, message: String, span: Span) {
+        self.departures.push(Departure { message, span });
+    }
+
+    /// Puts the clauses that adapt the arguments of a call in front of it.
+    fn apply_to(&mut self, clauses: &mut Vec<Clause>, vars: &mut Vec<Var>) {
+        if self.arguments.is_empty() {
+            return;
+        }
+        let mut added: Vec<Vec<Clause>> = Vec::with_capacity(clauses.len());
+        for clause in clauses.iter_mut() {
+            clause.bodies_mut().iter_mut().for_each(|body| self.apply_to(body, vars));
+            let (Clause::Predicate(call) | Clause::Function(call, _)) = clause else {
+                added.push(Vec::new());
+                continue;
+            };
+            let adaptations = self.arguments.remove(&std::ptr::from_ref(call)).unwrap_or_default();
+            added.push(adaptations.into_iter().map(|(at, it)| it.insert(call, at, vars)).collect());
+        }
+        let pairs = added.into_iter().zip(std::mem::take(clauses));
+        clauses.extend(pairs.flat_map(|(added, clause)| added.into_iter().chain([clause])));
+    }
+}
+
+impl Adaptation {
+    /// Replaces the argument of `call` at `position` with a new variable, and returns the clause that binds it.
+    fn insert(self, call: &mut Call, position: usize, vars: &mut Vec<Var>) -> Clause {
+        let result = VarId(vars.len() as u32);
+        let value = std::mem::replace(&mut call.args[position], Arg::Var(result));
+        let (function, args) = match self {
+            Adaptation::Members => (Function::Members, vec![value]),
+            Adaptation::Resolve(source) => (Function::Resolve, vec![Arg::Source(source), value]),
+            Adaptation::ResolveLike(source, other) => {
+                (Function::Resolve, vec![Arg::Source(source), value, Arg::Var(other)])
+            }
+        };
+        let name = if self == Adaptation::Members { "?_members" } else { "?_resolved" };
+        vars.push(Var { name: Symbol::new(name) });
+        Clause::Function(Call { function, args, number: call.number, at: call.at }, Binding::Scalar(result))
+    }
+}
