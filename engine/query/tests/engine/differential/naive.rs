@@ -11,7 +11,7 @@ use annals_query::ast::{
 };
 use annals_query::functions::compare::compare;
 use annals_query::functions::{Aggregate, Function};
-use annals_query::{Argument, CheckedQuery, Datum, DatumColumn, Prepared, resolve};
+use annals_query::{Argument, CheckedQuery, Datum, DatumColumn, resolve};
 
 type Row = BTreeMap<VarId, Datum>;
 
