@@ -27,6 +27,7 @@ pub(super) use self::transaction::NextToken;
 use self::transaction::Transaction;
 use crate::Result;
 use crate::api::read::cursor::seal::PolicyBasis;
+use crate::api::read::cursor::token::MAX_READ_DATABASES;
 use crate::api::read::policy::{Restriction, actor_of};
 use crate::api::read::prepared::{Dependencies, Dependency};
 use crate::api::read::speculate::{Speculation, Speculator};
@@ -347,6 +348,12 @@ impl<'a> Resolver<'a> {
         if wanted.name.is_empty() {
             let error = Error::new(Code::DbNotFound, "the request does not specify a database");
             return Err(in_field(error.hint("set the name of the database value"), &self.within, None));
+        }
+        if self.read.len() == MAX_READ_DATABASES {
+            let message = format!("a request can read at most {MAX_READ_DATABASES} database values");
+            return Err(Error::new(Code::InvalidArgument, message)
+                .with("limit", MAX_READ_DATABASES)
+                .hint("split it into several queries"));
         }
         self.caller.scope().check(&wanted.name)?;
         let _span = child_span!("wait for basis", db.namespace = wanted.name);

@@ -28,7 +28,7 @@ use annals_server::auth::{AccessControl, TokenKey};
 use annals_server::fingerprints;
 use annals_wire::error::RECONNECT;
 
-use super::token::{LEAD_BYTES, Lead, ORDER, TOKEN_BYTES, Token, damaged};
+use super::token::{LEAD_BYTES, Lead, MAX_TOKEN_BYTES, ORDER, TOKEN_BYTES, Token, damaged};
 use crate::Result;
 
 const FORMAT: u8 = 3;
@@ -132,7 +132,7 @@ impl Seal {
     fn decrypt(&self, bytes: &[u8]) -> Result<Vec<u8>> {
         let mut reader = Reader(bytes);
         let ([_, order], fingerprint, revision) = (reader.array()?, reader.array::<4>()?, reader.number()?);
-        if reader.0.len() < TokenKey::MAC_BYTES || bytes.len() > TOKEN_BYTES || order != ORDER {
+        if reader.0.len() < TokenKey::MAC_BYTES || bytes.len() > MAX_TOKEN_BYTES || order != ORDER {
             return Err(damaged());
         }
         let Some(secret) = self.secret.as_ref().filter(|secret| secret.fingerprint == fingerprint) else {
@@ -156,7 +156,7 @@ fn encode(bytes: &mut Vec<u8>, token: &Token, terms: &Terms) {
     put(bytes, terms.expires_ms.unwrap_or(0).cast_unsigned());
     bytes.extend(token.request.to_be_bytes());
     put(bytes, token.rows);
-    bytes.push(token.databases.len() as u8);
+    bytes.push(token.database_count());
     for ((incarnation, t), policy) in token.databases.iter().zip(&terms.policies) {
         bytes.extend(incarnation.to_bytes());
         put(bytes, t.0);

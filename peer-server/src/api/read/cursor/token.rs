@@ -23,8 +23,12 @@ use crate::Result;
 
 const FORMAT: u8 = 2;
 pub(super) const ORDER: u8 = 2;
-/// The maximum size of a token. Longer ones are rejected without being parsed.
+/// A token has a lead only if it then has at most this size. Its databases alone can make it longer.
 pub const TOKEN_BYTES: usize = 512;
+/// The maximum number of database values that a request reads. A token has one byte for their number.
+pub(crate) const MAX_READ_DATABASES: usize = 255;
+/// An upper bound on the size of a token in either format. Longer ones are rejected without being parsed.
+pub(super) const MAX_TOKEN_BYTES: usize = TOKEN_BYTES + MAX_READ_DATABASES * 40;
 /// The maximum size of a token's lead value. For a longer one, rows are counted from an earlier lead.
 pub(crate) const LEAD_BYTES: usize = 128;
 
@@ -73,7 +77,7 @@ impl Token {
         let mut bytes = vec![FORMAT, ORDER];
         bytes.extend(self.request.to_be_bytes());
         bytes.extend(self.rows.to_be_bytes());
-        bytes.push(self.databases.len() as u8);
+        bytes.push(self.database_count());
         for (incarnation, t) in &self.databases {
             bytes.extend(incarnation.to_bytes());
             bytes.extend(t.0.to_be_bytes());
@@ -87,12 +91,16 @@ impl Token {
         bytes
     }
 
+    pub(super) fn database_count(&self) -> u8 {
+        u8::try_from(self.databases.len()).expect("a request that reads more databases is rejected")
+    }
+
     /// Reads a token.
     ///
     /// # Errors
     /// `CURSOR_INVALID` for anything but the bytes of a token.
     pub fn decode(bytes: &[u8]) -> Result<Token> {
-        if bytes.len() > TOKEN_BYTES || bytes.len() < 35 || bytes[..2] != [FORMAT, ORDER] {
+        if bytes.len() > MAX_TOKEN_BYTES || bytes.len() < 35 || bytes[..2] != [FORMAT, ORDER] {
             return Err(damaged());
         }
         let (body, sum) = bytes.split_at(bytes.len() - 8);

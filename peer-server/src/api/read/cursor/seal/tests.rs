@@ -1,5 +1,6 @@
 //! Tests of the sealed token format.
 
+use super::super::token::MAX_READ_DATABASES;
 use super::*;
 
 fn seal(secret: Option<u8>, revision: u64, principal: &str) -> Seal {
@@ -84,5 +85,20 @@ fn as_many_databases_fit_as_in_an_unsealed_token() {
         let bytes = ann.close(&token, &terms);
         assert!(bytes.len() <= TOKEN_BYTES, "{} bytes", bytes.len());
         assert_eq!(ann.open(&bytes, 0).unwrap().0, Token { lead: None, ..token });
+    }
+}
+
+#[test]
+fn every_issued_token_is_accepted_for_any_number_of_databases() {
+    let sealing = seal(Some(1), 5, "key:ann");
+    let unsealed = Seal { accepts_unsealed: true, ..seal(None, 0, "cert:ann") };
+    for databases in 0..=MAX_READ_DATABASES {
+        for (seal, has_policy) in [(&sealing, false), (&sealing, true), (&unsealed, false)] {
+            let (token, terms) = sample(databases, has_policy, LEAD_BYTES);
+            let (opened, opened_terms) = seal.open(&seal.close(&token, &terms), 0).unwrap();
+            assert_eq!((opened.rows, &opened.databases), (token.rows, &token.databases));
+            assert!(opened.lead.is_none() || opened.lead == token.lead, "{databases} databases");
+            assert!(seal.secret.is_none() || opened_terms == terms, "{databases} databases");
+        }
     }
 }
