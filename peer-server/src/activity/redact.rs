@@ -4,6 +4,7 @@
 //! Everything else becomes `?`, including a keyword in the position of a value and a constant collection as a whole.
 
 use annals_edn::{Edn, Node, read_one};
+use annals_peer::query::functions::Function;
 use annals_peer::query::{Explanation, Operator};
 
 use super::truncated;
@@ -14,6 +15,9 @@ const MAX_INPUT_BYTES: usize = 256 << 10;
 const MAX_OUTPUT_BYTES: usize = 2 << 10;
 /// The sections of a query in map form that consist of names.
 const NAME_SECTIONS: [&str; 7] = ["find", "in", "with", "keys", "strs", "syms", "order-by"];
+/// The keywords of a window that are syntax.
+const WINDOW_KEYWORDS: [&str; 7] =
+    ["partition-by", "order-by", "rows", "asc", "desc", "nil-first", "nil-last"];
 
 /// A query or pull pattern on one line, with every literal replaced by `?`, and truncated to 2 KiB. Text that is
 /// invalid or longer than 256 KiB yields a placeholder.
@@ -57,12 +61,14 @@ fn query_or_pattern(form: &mut Edn) {
         Node::List(items) if items.len() == 2 && symbol(&items[0]) == "quote" => {
             query_or_pattern(&mut items[1])
         }
-        Node::Vector(items) | Node::List(items) if items.iter().any(|item| keyword(item) == "where") => {
+        Node::Vector(items) | Node::List(items)
+            if items.iter().any(|item| matches!(keyword(item), "find" | "where")) =>
+        {
             let mut is_where = false;
             for item in items {
                 match keyword(item) {
                     "" if is_where => clause(item),
-                    "" => names(item),
+                    "" => columns(item),
                     section => is_where = section == "where",
                 }
             }
@@ -75,7 +81,7 @@ fn query_or_pattern(form: &mut Edn) {
                         items.iter_mut().for_each(clause);
                     }
                     _ if keyword(key) == "query" => query_or_pattern(value),
-                    _ if NAME_SECTIONS.contains(&keyword(key)) => names(value),
+                    _ if NAME_SECTIONS.contains(&keyword(key)) => columns(value),
                     _ => hide(value),
                 }
             }
@@ -84,7 +90,29 @@ fn query_or_pattern(form: &mut Edn) {
     }
 }
 
-/// A pull pattern, a binding or a section other than `:where`: symbols and keywords are names, except default values.
+/// A section other than `:where`, or a part of one. The operand of an aggregate can be a call.
+fn columns(form: &mut Edn) {
+    let (Node::Vector(items) | Node::List(items)) = &mut form.node else { return names(form) };
+    let head = items.first().map_or("", symbol);
+    if head == "pull" {
+        names(form);
+    } else if head.is_empty() || is_variable(head) {
+        items.iter_mut().for_each(columns);
+    } else {
+        // In `:in [pattern [?x ...]]` and `:keys [a b]`, the first symbol is not a function.
+        for operand in &mut items[1..] {
+            if is_call(operand) {
+                call(operand);
+            } else if operand.as_symbol().is_some() || has_variable(operand) {
+                names(operand);
+            } else {
+                hide(operand);
+            }
+        }
+    }
+}
+
+/// A pull pattern or a binding: symbols and keywords are names, except default values.
 fn names(form: &mut Edn) {
     match &mut form.node {
         Node::Symbol(_) | Node::Keyword(_) => {}
@@ -113,8 +141,13 @@ fn clause(form: &mut Edn) {
             names(&mut rest[0]);
             rest[1..].iter_mut().for_each(clause);
         }
+        "optional" if are_clauses(rest) => rest.iter_mut().for_each(clause),
+        "given" if !rest.is_empty() && are_clauses(&rest[1..]) => {
+            term(&mut rest[0]);
+            rest[1..].iter_mut().for_each(clause);
+        }
         rule if !rule.is_empty() && (is_list || !is_variable(rule)) => rest.iter_mut().for_each(term),
-        _ if matches!(head.node, Node::List(_)) => {
+        _ if matches!(head.node, Node::List(_)) || is_call(head) => {
             call(head);
             rest.iter_mut().for_each(names);
         }
@@ -127,20 +160,76 @@ fn clause(form: &mut Edn) {
     }
 }
 
+/// Distinguishes the body of an `optional` or a `given` from the arguments of a rule that has the same name.
+fn are_clauses(forms: &[Edn]) -> bool {
+    forms.iter().all(|form| form.as_seq().is_some()) && forms.iter().any(has_variable)
+}
+
 fn call(form: &mut Edn) {
-    let Node::List(items) = &mut form.node else { return hide(form) };
+    let (Node::List(items) | Node::Vector(items)) = &mut form.node else { return hide(form) };
     let [head, arguments @ ..] = &mut items[..] else { return };
-    names(head);
+    if head.as_symbol().is_none() {
+        // A keyword, a set or a map that is called is a value.
+        hide(head);
+    }
     let function = symbol(head).rsplit('/').next().unwrap_or_default();
-    for (at, argument) in arguments.iter_mut().enumerate() {
+    if function == "over" {
+        return window(arguments);
+    }
+    let takes_data = matches!(function, "q" | "pull");
+    for (at, form) in arguments.iter_mut().enumerate() {
         match (function, at) {
-            ("q", 0) | ("pull", 1) => query_or_pattern(argument),
+            ("q", 0) | ("pull", 1) => query_or_pattern(form),
             ("get-else" | "missing?", 2) | ("get-some", 2..) | ("fulltext", 1)
-                if !keyword(argument).is_empty() => {}
-            ("fulltext", 1) if names_attributes(argument) => {}
-            _ => term(argument),
+                if !keyword(form).is_empty() => {}
+            ("fulltext", 1) if names_attributes(form) => {}
+            _ if takes_data && !has_variable(form) => term(form),
+            _ => argument(form),
         }
     }
+}
+
+/// The arguments of `over`.
+fn window(arguments: &mut [Edn]) {
+    for (at, form) in arguments.iter_mut().enumerate() {
+        let is_option = WINDOW_KEYWORDS.contains(&keyword(form));
+        let is_group = !is_call(form);
+        match &mut form.node {
+            Node::List(_) if at == 0 => call(form),
+            Node::Vector(items) if at > 0 && is_group => window_keys(items),
+            _ if is_option => {}
+            _ => argument(form),
+        }
+    }
+}
+
+/// The keys of a window or the ends of its frame, in brackets.
+fn window_keys(forms: &mut [Edn]) {
+    for form in forms {
+        if !WINDOW_KEYWORDS.contains(&keyword(form)) {
+            argument(form);
+        }
+    }
+}
+
+/// A position that holds a variable, a value or a nested call.
+fn argument(form: &mut Edn) {
+    if is_call(form) { call(form) } else { term(form) }
+}
+
+/// True for a nested call. Without a variable it could be a list of data, unless it starts with a built-in function.
+fn is_call(form: &Edn) -> bool {
+    let Some([head, arguments @ ..]) = form.as_seq() else { return false };
+    let is_list = form.as_list().is_some();
+    match head.as_symbol() {
+        Some(name) if name.as_str() == "quote" || is_variable(name.as_str()) => false,
+        Some(name) => has_variable(form) || (is_list && Function::resolve(name, arguments.len()).is_ok()),
+        None => is_list && has_variable(form),
+    }
+}
+
+fn has_variable(form: &Edn) -> bool {
+    symbol(form).starts_with('?') || form.as_seq().unwrap_or_default().iter().any(has_variable)
 }
 
 /// Whether `form` is a vector of keywords, or a map of keywords to weights.
@@ -219,6 +308,14 @@ mod tests {
                 "[* (:a/b :default ? :limit ?) (default :a/c ?)]",
             ),
             ("[{:a/friend [:a/name]} {:a/boss 3}]", "[{:a/friend [:a/name]} {:a/boss ?}]"),
+            (
+                "[:find (sum (if (= ?k :ill) 1 0)) (max 3 ?n) :in [[?k ?n]]]",
+                "[:find (sum (if (= ?k ?) ? ?)) (max ? ?n) :in [[?k ?n]]]",
+            ),
+            (
+                "{:find [[(sum (get ?m ana)) ...]] :keys [a b]}",
+                "{:find [[(sum (get ?m ?)) ...]] :keys [a b]}",
+            ),
             ("[:find \"ana", "<invalid>"),
             ("\"ana\"", "?"),
             ("", ""),
@@ -243,6 +340,18 @@ mod tests {
                 "(or-join [?e] (and [?e :a/b ?]) (not [?e _ ?]))",
             ),
             ("($ friend ?e :user/ana)", "($ friend ?e ?)"),
+            ("(optional [?e :a/b ?x] [(> ?x 5)])", "(optional [?e :a/b ?x] [(> ?x ?)])"),
+            ("(optional [:a/mail :ana] ?e)", "(optional ? ?e)"),
+            ("(given ?x [?e :a/b ?x] [?e :a/c :d])", "(given ?x [?e :a/b ?x] [?e :a/c ?])"),
+            ("[(> (- ?due (* 2 3)) (:k ?m))]", "[(> (- ?due (* ? ?)) (? ?m))]"),
+            ("[[= [get ?m :k] [inc 1]]]", "[[= [get ?m ?] ?]]"),
+            ("[(= (quote (ana ?x)) (ana bob))]", "[(= ? ?)]"),
+            ("[(inc (get-else $ ?e :a/b 7)) ?x]", "[(inc (get-else $ ?e :a/b ?)) ?x]"),
+            ("[(over (rank) :order-by [?a :desc]) ?r]", "[(over (rank) :order-by [?a :desc]) ?r]"),
+            (
+                "[(over (lag (* 2 ?x) 1 :none) :partition-by ?p :order-by ?x :desc :rows [-6 0]) ?y]",
+                "[(over (lag (* ? ?x) ? ?) :partition-by ?p :order-by ?x :desc :rows [? ?]) ?y]",
+            ),
         ] {
             assert_eq!(
                 redacted(&format!("[:find ?e :where {text}]")),
