@@ -14,7 +14,7 @@ mod bits;
 mod calendar;
 mod callee;
 mod collections;
-mod conditionals;
+pub(crate) mod conditionals;
 mod database;
 mod decimals;
 mod format;

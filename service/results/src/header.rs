@@ -31,7 +31,7 @@ fn typed_header(
         let (FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. }) = element;
         let written = text.get(at.0.start as usize..at.0.end as usize).filter(|text| !text.is_empty());
         v1::ColumnInfo {
-            name: written.unwrap_or_else(|| query.name(element.var()).as_str()).to_owned(),
+            name: written.unwrap_or_else(|| query.var(element.var()).label()).to_owned(),
             r#type: ty.map_or_else(String::new, |ty| ty.name().to_owned()),
         }
     };

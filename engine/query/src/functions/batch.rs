@@ -24,7 +24,7 @@ const CHEAP_FUNCTIONS: &[&str] = &[
     "clojure.string/lower-case", "clojure.string/upper-case", "clojure.string/trim", "inst-ms", "java.util.Date.",
     ".toInstant", "clojure.instant/read-instant-date", "year", "month", "day", "tx->t", "t->tx", "vector", "list",
     "hash-set", "hash-map", "set", "count", "first", "second", "last", "nth", "get", "nil?", "some?", "date-trunc",
-    "date-part", "date-add",
+    "date-part", "date-add", "coalesce",
 ];
 
 impl Function {

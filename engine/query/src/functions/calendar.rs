@@ -1,4 +1,4 @@
-//! `date-trunc`, `date-part` and `date-add`: calendar units in a time zone, with the results of PostgreSQL.
+//! `date-trunc`, `date-part`, `date-add` and `date-format`: calendar units in a time zone, with the results of PostgreSQL.
 
 use std::ops::Range;
 
@@ -8,16 +8,20 @@ use annals_edn::instant::civil_from_days;
 use annals_edn::{Code, Error};
 
 use super::CallResult;
+use super::format::dates;
 use super::kernels::TypedOperand;
 use super::methods::{DAY_MS, millis};
 use super::refusal::wrong;
 use super::text::text;
+use super::text_builder::TextBuilder;
 use super::zones::Zone;
 use crate::values::datum::Datum;
 
 pub(super) const TRUNC: &str = "date-trunc";
 pub(super) const PART: &str = "date-part";
 pub(super) const ADD: &str = "date-add";
+pub(super) const FORMAT: &str = "date-format";
+/// The functions that [`call`] implements.
 pub(super) const NAMES: [&str; 3] = [TRUNC, PART, ADD];
 
 /// The years 1 to 9999.
@@ -74,10 +78,8 @@ enum Kind {
 /// Calls the function with one of [`NAMES`].
 pub(super) fn call(function: &str, args: &[Datum]) -> CallResult {
     let operation = Operation::of(function, &Vec::from_iter(args.iter().map(Some)))?;
-    let result = operation.apply(millis(function, &args[instant_position(function)])?).ok_or_else(|| {
-        Error::new(Code::FunctionFailed, format!("{function} supports only the years 1 to 9999"))
-            .with("function", function)
-    })?;
+    let instant = millis(function, &args[instant_position(function)])?;
+    let result = operation.apply(instant).ok_or_else(|| unsupported_year(function))?;
     Ok(Datum::Value(if function == PART { Value::Long(result) } else { Value::Instant(result) }))
 }
 
@@ -91,6 +93,50 @@ pub(super) fn of_column(function: &str, args: &[TypedOperand<'_>]) -> Option<Col
     let operation = Operation::of(function, &Vec::from_iter(constants)).ok()?;
     let results = instants.iter().map(|instant| operation.apply(*instant)).collect::<Option<_>>()?;
     Some(if function == PART { Column::Long(results) } else { Column::Instant(results) })
+}
+
+/// `(date-format template instant zone)`. The conversions are those that follow `%t` in `format`.
+pub(super) fn format(args: &[Datum]) -> CallResult {
+    let instant = millis(FORMAT, &args[1])?;
+    let zone = args.get(2).map_or(Ok(Zone::UTC), |name| Zone::named(text(FORMAT, name)?))?;
+    if !SUPPORTED.contains(&instant) {
+        return Err(unsupported_year(FORMAT));
+    }
+    let local = zone.local(instant);
+    let mut rest = text(FORMAT, &args[0])?;
+    let mut made = TextBuilder::default();
+    while let Some((literal, conversion)) = rest.split_once('%') {
+        let mut letters = conversion.chars();
+        let field = letters.next().and_then(|letter| formatted_field(letter, instant, local));
+        made.push(literal)?;
+        made.push(&field.ok_or_else(|| {
+            wrong(FORMAT, "a template with known conversions", &args[0])
+                .hint("write % and one of FDTRYymBbhdejAaHkIlpMSLsQz, as in \"%Y-%m-%d %H:%M\", or %% for a percent sign")
+        })?)?;
+        rest = letters.as_str();
+    }
+    made.push(rest)?;
+    Ok(made.into_datum())
+}
+
+/// `None` for an unknown conversion.
+fn formatted_field(letter: char, instant: i64, local: i64) -> Option<String> {
+    match letter {
+        '%' => Some("%".to_owned()),
+        'z' => {
+            let minutes = (local - instant).abs() / 60_000;
+            Some(format!("{}{:02}{:02}", if local < instant { '-' } else { '+' }, minutes / 60, minutes % 60))
+        }
+        // The abbreviations of zones are ambiguous.
+        'Z' => None,
+        's' | 'Q' => dates::field(letter, instant),
+        _ => dates::field(letter, local),
+    }
+}
+
+fn unsupported_year(function: &str) -> Error {
+    Error::new(Code::FunctionFailed, format!("{function} supports only the years 1 to 9999"))
+        .with("function", function)
 }
 
 fn instant_position(function: &str) -> usize {
@@ -118,9 +164,9 @@ impl Operation {
     #[inline]
     fn apply(&self, instant: i64) -> Option<i64> {
         let supported = |time: i64| SUPPORTED.contains(&time).then_some(time);
-        let local = self.zone.local(supported(instant)?)?;
+        let local = self.zone.local(supported(instant)?);
         let (day, time) = (day_of(local), local.rem_euclid(DAY_MS));
-        let at = |day: i64, time: i64| self.zone.instant(supported(day.checked_mul(DAY_MS)?)? + time);
+        let at = |day: i64, time: i64| self.zone.instant(day.checked_mul(DAY_MS)?.checked_add(time)?);
         supported(match self.kind {
             Kind::Part(field) => return Some(field(local)),
             Kind::Trunc(Unit::Millis(length)) => instant - local.rem_euclid(length),

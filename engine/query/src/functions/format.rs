@@ -2,7 +2,7 @@
 //!
 //! Widths and precisions are limited, and the whole result is limited as every string is.
 
-mod dates;
+pub(super) mod dates;
 mod numbers;
 mod specifier;
 

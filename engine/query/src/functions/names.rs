@@ -201,13 +201,17 @@ fn sql_hint(name: &str) -> Option<&'static str> {
         "<>" => "use not=",
         "in" => "use contains? with a set: [(contains? #{1 2} ?x)]",
         "between" => "write two comparisons: [(>= ?x 1)] [(<= ?x 9)]",
-        "coalesce" | "ifnull" => "use get-else: [(get-else $ ?e :some/attribute 0) ?x]",
+        "coalesce" | "ifnull" | "nvl" => "use coalesce: [(coalesce ?x 0) ?y]",
+        "to_char" | "strftime" | "date_format" => {
+            "use date-format: [(date-format \"%F %R\" ?t \"Europe/Berlin\") ?s]"
+        }
         "isnull" | "null?" => "use missing?: [(missing? $ ?e :some/attribute)]",
         "date_trunc" | "date_part" | "date_add" => {
             "write the name with a hyphen: [(date-trunc :day ?t) ?day]"
         }
         "extract" => "use date-part: [(date-part :hour ?t \"Europe/Berlin\") ?hour]",
-        "row-number" | "row_number" | "rank" | "dense-rank" | "dense_rank" | "lag" | "lead" => {
+        "row-number" | "row_number" | "rank" | "dense-rank" | "dense_rank" | "lag" | "lead" | "ntile"
+        | "first-value" | "first_value" | "last-value" | "last_value" => {
             "enclose a window function in over: [(over (rank) :order-by ?x) ?rank]"
         }
         "lower" => "use clojure.string/lower-case",

@@ -87,6 +87,13 @@ impl Scalar {
     }
 }
 
+impl Function {
+    /// Whether the embedding program defines it.
+    pub(super) fn is_registered(self) -> bool {
+        matches!(self, Function::Scalar(scalar) if matches!(scalar.entry().eval, Eval::Registered(_)))
+    }
+}
+
 /// The functions that validation and lowering add to a query. A query cannot name them.
 impl Function {
     /// Binds the variables of an `optional` that has no match. If it has arguments, one of them must be nil.
@@ -173,6 +180,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry("and", 0, ANY, conditionals::and),
     entry("or", 0, ANY, conditionals::or),
     entry("cond", 0, ANY, conditionals::cond),
+    entry(conditionals::COALESCE, 1, ANY, conditionals::coalesce),
     entry("compare", 2, 2, methods::compare_any),
     entry("comparable?", 2, ANY, policies::is_comparable),
     entry("comparable", 2, ANY, policies::comparable),
@@ -342,6 +350,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry(calendar::TRUNC, 2, 3, |args| calendar::call(calendar::TRUNC, args)),
     entry(calendar::PART, 2, 3, |args| calendar::call(calendar::PART, args)),
     entry(calendar::ADD, 3, 4, |args| calendar::call(calendar::ADD, args)),
+    entry(calendar::FORMAT, 2, 3, calendar::format),
     entry(".getYear", 1, 1, methods::get_year),
     entry(".getMonth", 1, 1, methods::get_month),
     entry(".getDate", 1, 1, methods::day),

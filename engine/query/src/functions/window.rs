@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use annals_db::Column;
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 
 use super::Aggregate;
 use super::aggregate::percentile::{doubles, percentile};
@@ -16,7 +16,8 @@ use crate::batches::identity::packed;
 use crate::batches::key_table::NONE;
 use crate::batches::nils::{gather_or, present_rows, present_values};
 use crate::batches::pace::{Check, every_bulk};
-use crate::values::datum::{Datum, DatumColumn};
+use crate::values::datum::{Datum, DatumColumn, show};
+use crate::values::number::Number;
 
 /// What a window computes.
 #[derive(Clone, Debug)]
@@ -24,11 +25,30 @@ pub(crate) enum WindowFunction {
     RowNumber,
     Rank,
     DenseRank,
+    /// the number of its bucket, among this many that differ in size by at most one row
+    Ntile(i64),
+    FirstValue(Frame),
+    LastValue(Frame),
     /// the value this many rows later, or else the default
     Shift(i64, Datum),
     Aggregate(Aggregate, Frame),
     /// of the whole partition
     Percentile(f64),
+}
+
+/// A part of a window function that an input can set.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Parameter {
+    FirstRow,
+    LastRow,
+    /// of `ntile`
+    Buckets,
+    /// of `lag` and `lead`
+    Distance,
+    /// of `lag` and `lead`
+    Default,
+    /// of `percentile`
+    Fraction,
 }
 
 /// The rows of its partition that a row aggregates.
@@ -63,16 +83,70 @@ struct Place {
 }
 
 impl WindowFunction {
+    /// Its frame, if it takes one.
+    pub(crate) fn frame(&self) -> Option<Frame> {
+        use WindowFunction::{Aggregate, FirstValue, LastValue};
+        match self {
+            Aggregate(_, frame) | FirstValue(frame) | LastValue(frame) => Some(*frame),
+            _ => None,
+        }
+    }
+
+    /// The function with the values of its parameters in place of their placeholders.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub(crate) fn with_parameters(&self, values: Vec<(Parameter, Datum)>) -> Result<WindowFunction, Error> {
+        use WindowFunction::{Aggregate, FirstValue, LastValue, Ntile, Percentile, Shift};
+        let mut function = self.clone();
+        for (parameter, value) in values {
+            match (parameter, &mut function) {
+                (Parameter::Buckets, Ntile(buckets)) => {
+                    *buckets = integer(&value, 1, "ntile takes a positive number of buckets")?;
+                }
+                // The placeholder is the direction.
+                (Parameter::Distance, Shift(by, _)) => {
+                    *by *= integer(&value, 0, "lag and lead take a non-negative number of rows")?;
+                }
+                (Parameter::Default, Shift(_, default)) => *default = value,
+                (Parameter::Fraction, Percentile(fraction)) => {
+                    *fraction = Number::from_datum(&value).map_or(f64::NAN, |number| number.to_f64());
+                    if !(0.0..=1.0).contains(fraction) {
+                        return Err(invalid_parameter("percentile takes a fraction from 0 to 1", &value));
+                    }
+                }
+                (
+                    _,
+                    Aggregate(_, Frame::Rows(first, last))
+                    | FirstValue(Frame::Rows(first, last))
+                    | LastValue(Frame::Rows(first, last)),
+                ) => {
+                    let end = if matches!(parameter, Parameter::FirstRow) { first } else { last };
+                    *end = integer(&value, i64::MIN, ":rows takes whole numbers")?;
+                }
+                _ => unreachable!("the parser gives a function only its own parameters"),
+            }
+        }
+        match function.frame() {
+            Some(Frame::Rows(first, last)) if first > last => {
+                let message = format!("the first row of :rows [{first} {last}] is after the last");
+                Err(Error::new(Code::InvalidArgument, message)
+                    .hint("an earlier row has a negative distance, as in [(- ?n) 0]"))
+            }
+            _ => Ok(function),
+        }
+    }
+
     /// Whether it depends on which rows tie.
     pub(crate) fn reads_ties(&self) -> bool {
-        use WindowFunction::{Aggregate, DenseRank, Rank};
-        matches!(self, Rank | DenseRank | Aggregate(_, Frame::UpToTies))
+        matches!(self, WindowFunction::Rank | WindowFunction::DenseRank)
+            || self.frame() == Some(Frame::UpToTies)
     }
 
     /// Whether it depends on the order among rows that tie.
     pub(crate) fn breaks_ties(&self) -> bool {
-        use WindowFunction::{Aggregate, Percentile};
-        !self.reads_ties() && !matches!(self, Aggregate(_, Frame::PARTITION) | Percentile(_))
+        use WindowFunction::{Aggregate, DenseRank, Percentile, Rank};
+        !matches!(self, Rank | DenseRank | Aggregate(_, Frame::UpToTies | Frame::PARTITION) | Percentile(_))
     }
 
     /// Whether its result is at least the number of distinct sort keys up to the row.
@@ -82,13 +156,13 @@ impl WindowFunction {
 
     /// Whether a result can be nil, given whether a value can.
     pub(crate) fn may_return_nil(&self, may_read_nil: bool) -> bool {
+        let may_be_empty = matches!(self.frame(), Some(Frame::Rows(first, last)) if first > 0 || last < 0);
         match self {
             WindowFunction::Shift(_, default) => may_read_nil || *default == Datum::Nil,
-            WindowFunction::Aggregate(aggregate, frame) => {
-                let may_be_empty = matches!(frame, Frame::Rows(first, last) if *first > 0 || *last < 0);
+            WindowFunction::Aggregate(aggregate, _) => {
                 (may_read_nil || may_be_empty) && aggregate.of_no_values() == Datum::Nil
             }
-            _ => may_read_nil,
+            _ => may_read_nil || may_be_empty,
         }
     }
 
@@ -103,6 +177,10 @@ impl WindowFunction {
         (check, reserve): (Check<'_>, Check<'_>),
     ) -> Result<FrameColumn, Error> {
         let longs = |numbers: Vec<u32>| Column::Long(numbers.into_iter().map(i64::from).collect()).into();
+        let value_at = |position: &dyn Fn(&Place) -> Option<u32>, default: &Datum| {
+            let source = |place: &Place| position(place).map_or(NONE, |at| rows.order[at as usize]);
+            Ok(gather_or(values, &rows.map(check, source)?, default))
+        };
         match self {
             WindowFunction::RowNumber => {
                 rows.map(check, |place| place.at - place.partition.start + 1).map(longs)
@@ -111,11 +189,13 @@ impl WindowFunction {
                 rows.map(check, |place| place.ties.start - place.partition.start + 1).map(longs)
             }
             WindowFunction::DenseRank => rows.map(check, |place| place.runs).map(longs),
+            WindowFunction::Ntile(buckets) => rows.map(check, |place| place.bucket(*buckets)).map(longs),
+            WindowFunction::FirstValue(frame) => value_at(&|place| place.frame(*frame).next(), &Datum::Nil),
+            WindowFunction::LastValue(frame) => {
+                value_at(&|place| place.frame(*frame).next_back(), &Datum::Nil)
+            }
             WindowFunction::Shift(by, default) => {
-                let source = |place: &Place| {
-                    place.frame(Frame::Rows(*by, *by)).next().map_or(NONE, |at| rows.order[at as usize])
-                };
-                Ok(gather_or(values, &rows.map(check, source)?, default))
+                value_at(&|place| place.frame(Frame::Rows(*by, *by)).next(), default)
             }
             WindowFunction::Aggregate(aggregate, frame) => {
                 let Frames { values, ranges, of_row, .. } = rows.frames(values, *frame, check)?;
@@ -201,6 +281,16 @@ impl SortedPartitions {
 }
 
 impl Place {
+    /// The number of its bucket, from 1. As in SQL, the larger buckets come first.
+    fn bucket(&self, buckets: i64) -> u32 {
+        let rows = self.partition.end - self.partition.start;
+        let buckets = buckets.min(rows.into()) as u32;
+        let size = rows / buckets;
+        let in_larger = rows % buckets * (size + 1);
+        let row = self.at - self.partition.start;
+        1 + if row < in_larger { row / (size + 1) } else { rows % buckets + (row - in_larger) / size }
+    }
+
     fn frame(&self, frame: Frame) -> Range<u32> {
         let Range { start, end } = self.partition;
         let position =
@@ -210,6 +300,18 @@ impl Place {
             Frame::Rows(first, last) => position(first)..position(last.saturating_add(1)),
         }
     }
+}
+
+/// `value` as a whole number that is not below `least`.
+fn integer(value: &Datum, least: i64, requirement: &str) -> Result<i64, Error> {
+    match value.value().and_then(|value| value.as_ref().as_integer()) {
+        Some(number) if number >= least => Ok(number),
+        _ => Err(invalid_parameter(requirement, value)),
+    }
+}
+
+fn invalid_parameter(requirement: &str, value: &Datum) -> Error {
+    Error::new(Code::InvalidArgument, format!("{requirement}, not {}", show(value))).hint("correct the input")
 }
 
 /// One result for each of `frames`.

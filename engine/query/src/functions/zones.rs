@@ -16,14 +16,15 @@ impl Zone {
         if name.eq_ignore_ascii_case("UTC") { Ok(Zone::UTC) } else { named::rules(name).map(Some).map(Zone) }
     }
 
-    /// The local time at `instant`; `None` outside the years -9999 to 9999.
-    pub(super) fn local(&self, instant: i64) -> Option<i64> {
-        Some(instant + self.0.as_ref().map_or(Some(0), |rules| rules.offset_at(instant))?)
+    /// The local time at `instant`, which is in the years 1 to 9999.
+    pub(super) fn local(&self, instant: i64) -> i64 {
+        instant + self.0.as_ref().map_or(0, |rules| rules.offset_at(instant))
     }
 
     /// The instant of a local time. As in PostgreSQL, that is the later one if the time is repeated or skipped.
+    /// `None` on overflow.
     pub(super) fn instant(&self, local: i64) -> Option<i64> {
-        Some(local - self.0.as_ref().map_or(Some(0), |rules| rules.offset_of(local))?)
+        local.checked_sub(self.0.as_ref().map_or(0, |rules| rules.offset_of(local)))
     }
 }
 
@@ -77,17 +78,23 @@ mod named {
     }
 
     impl Rules {
-        pub(super) fn offset_at(&self, instant: i64) -> Option<i64> {
-            Some(millis(self.0.to_offset(Timestamp::from_millisecond(instant).ok()?)))
+        pub(super) fn offset_at(&self, instant: i64) -> i64 {
+            millis(self.0.to_offset(nearest_timestamp(instant)))
         }
 
-        pub(super) fn offset_of(&self, local: i64) -> Option<i64> {
-            let time = Offset::UTC.to_datetime(Timestamp::from_millisecond(local).ok()?);
+        pub(super) fn offset_of(&self, local: i64) -> i64 {
+            let time = Offset::UTC.to_datetime(nearest_timestamp(local));
             let (AmbiguousOffset::Unambiguous { offset }
             | AmbiguousOffset::Gap { before: offset, .. }
             | AmbiguousOffset::Fold { after: offset, .. }) = self.0.to_ambiguous_timestamp(time).offset();
-            Some(millis(offset))
+            millis(offset)
         }
+    }
+
+    /// Timestamps end on 30 December 9999. No zone changes its offset on the day that remains.
+    fn nearest_timestamp(time: i64) -> Timestamp {
+        let time = time.clamp(Timestamp::MIN.as_millisecond(), Timestamp::MAX.as_millisecond() / 1000 * 1000);
+        Timestamp::from_millisecond(time).expect("the time is within the range of timestamps")
     }
 
     fn millis(offset: Offset) -> i64 {
@@ -107,11 +114,11 @@ mod named {
     }
 
     impl Rules {
-        pub(super) fn offset_at(&self, _: i64) -> Option<i64> {
+        pub(super) fn offset_at(&self, _: i64) -> i64 {
             match *self {}
         }
 
-        pub(super) fn offset_of(&self, _: i64) -> Option<i64> {
+        pub(super) fn offset_of(&self, _: i64) -> i64 {
             match *self {}
         }
     }

@@ -9,7 +9,7 @@ use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::key_table::KeyTable;
 use crate::batches::pace::{self, Check, every_bulk};
 use crate::batches::sort::{self, SortKey};
-use crate::functions::window::SortedPartitions;
+use crate::functions::window::{SortedPartitions, WindowFunction};
 use crate::plan::steps::WindowStep;
 use crate::run::context::Execution;
 use crate::run::paced::{self, GatheredRows};
@@ -29,6 +29,20 @@ impl WindowRows {
     /// Creates the operator for a window step.
     pub(crate) fn new(step: Arc<WindowStep>) -> WindowRows {
         WindowRows { step, held: GatheredRows::default() }
+    }
+
+    /// The function with the values of its parameters. `all` has at least one row.
+    fn function(&self, run: Execution<'_, '_>, all: &DataFrame) -> Result<WindowFunction, Error> {
+        let mut values = Vec::new();
+        for (parameter, var) in &self.step.window.parameters {
+            let value = match run.context.constants.constant(*var) {
+                Some(value) => value.clone(),
+                // It is computed from inputs, so all rows have the same value.
+                None => all.bound(*var)?.get(0),
+            };
+            values.push((*parameter, value));
+        }
+        self.step.window.function.with_parameters(values)
     }
 
     /// The keys of a total order of distinct rows, which does not depend on the plan.
@@ -110,6 +124,7 @@ impl BatchOperator for WindowRows {
         // Every row can affect any other.
         run.context.refuse_failed(&all.marks)?;
         let (step, check) = (&*self.step, run.budget.pace());
+        let function = self.function(run, &all)?;
         if !step.is_distinct || run.context.tolerates_repeats {
             let distinct =
                 sort::sorted(&all.cols, all.rows, &Vec::from_iter(self.tie_breaks()), true, &check)?;
@@ -123,7 +138,7 @@ impl BatchOperator for WindowRows {
         let (sorted, bytes) = (self.sorted(&mut all, &ids, &check)?, all.bytes() + all.rows * ROW_BYTES);
         let values = step.window.value.map_or(Ok(&FrameColumn::Absent), |var: VarId| all.bound(var))?;
         let reserve = |more: usize| run.budget.check_bytes(bytes + more);
-        let results = step.window.function.evaluate(values, &sorted, (&check, &reserve))?;
+        let results = function.evaluate(values, &sorted, (&check, &reserve))?;
         all.set(step.result, results);
         all.keep(keep);
         Ok(all)

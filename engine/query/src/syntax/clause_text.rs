@@ -17,7 +17,8 @@ pub(crate) fn constant(form: &Edn) -> String {
     shortened(form.to_string())
 }
 
-fn shortened(text: String) -> String {
+/// `text`, truncated with an ellipsis if it is long.
+pub(crate) fn shortened(text: String) -> String {
     match text.char_indices().nth(LONGEST) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text,
@@ -36,6 +37,7 @@ impl ClauseWriter<'_> {
                 format!("[{}]", joined(self.source(pattern.source).into_iter().chain(terms)))
             }
             Clause::Predicate(call) => format!("[{}]", self.call(call)),
+            _ if let Some(var) = self.nested_call(clause) => format!("[{}]", self.var(var)),
             Clause::Function(call, binding) => format!("[{} {}]", self.call(call), self.binding(binding)),
             Clause::Not(not) => {
                 let body = self.all(&not.clauses);
@@ -54,9 +56,9 @@ impl ClauseWriter<'_> {
     }
 
     fn or(&self, or: &Or) -> String {
-        let branch = |clauses: &Vec<Clause>| match clauses.as_slice() {
-            [one] => self.clause(one),
-            many => format!("(and {})", self.all(many)),
+        let branch = |clauses: &Vec<Clause>| match self.written(clauses).count() {
+            1 => self.all(clauses),
+            _ => format!("(and {})", self.all(clauses)),
         };
         let (required, free) = or.join.split_at(or.required);
         let required = (!required.is_empty()).then(|| format!("[{}]", self.vars(required)));
@@ -65,7 +67,21 @@ impl ClauseWriter<'_> {
     }
 
     fn all(&self, clauses: &[Clause]) -> String {
-        joined(clauses.iter().map(|clause| self.clause(clause)))
+        joined(self.written(clauses).map(|clause| self.clause(clause)))
+    }
+
+    /// `clauses` without the nested calls, which appear in the calls that enclose them.
+    fn written<'c>(&self, clauses: &'c [Clause]) -> impl Iterator<Item = &'c Clause> {
+        clauses.iter().filter(|clause| self.nested_call(clause).is_none())
+    }
+
+    /// The generated variable, if `clause` only computes a nested call.
+    fn nested_call(&self, clause: &Clause) -> Option<VarId> {
+        match clause {
+            Clause::Function(_, Binding::Scalar(var)) => self.query.var(*var).is_generated().then_some(*var),
+            Clause::Optional(optional) => self.nested_call(optional.clauses.last()?),
+            _ => None,
+        }
     }
 
     fn call(&self, call: &Call) -> String {
@@ -93,7 +109,7 @@ impl ClauseWriter<'_> {
     }
 
     fn var(&self, var: VarId) -> String {
-        self.query.name(var).as_str().to_owned()
+        self.query.var(var).label().to_owned()
     }
 
     fn term(&self, term: Term) -> String {

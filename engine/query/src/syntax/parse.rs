@@ -1,10 +1,11 @@
 //! Parses EDN into a syntax tree. The parser does not use a database, so attribute names remain constants.
 //!
 //! Reading order: [`sections`] splits a query into sections, [`names`] numbers its names, and the remaining files parse
-//! one section each.
+//! one section each. [`expressions`] flattens nested calls.
 
 mod clauses;
 mod constructs;
+pub(crate) mod expressions;
 mod find;
 mod inputs;
 pub(crate) mod names;
@@ -36,11 +37,11 @@ pub fn parse(form: &Edn) -> Result<Query, Error> {
     let sections = Sections::of(form)?;
     let mut names = Names::default();
     let inputs = inputs::parse(&sections, &mut names)?;
-    let clauses = match sections.where_ {
+    let mut clauses = match sections.where_ {
         Some(part) => clauses::conjunction(part.forms, &mut names)?,
         None => Vec::new(),
     };
-    let find = find::parse(&sections, &mut names, &inputs)?;
+    let find = find::parse(&sections, &mut names, &inputs, &mut clauses)?;
     let with = find::with(&sections, &mut names)?;
     let return_map = find::return_map(&sections, &find)?;
     let order_by = order::order_by(&sections, &find, &with, &names)?;

@@ -59,7 +59,7 @@ pub(super) struct Uses {
     collections: Vec<usize>,
     /// The variables whose type the query tests, so that their comparisons need no conversion.
     type_tested: Vec<usize>,
-    /// The result and the default of each `get-else`.
+    /// The result and the default of each `get-else` and `coalesce`.
     defaults: Vec<(usize, usize)>,
     /// The values whose attribute is a variable: both variables, and the source.
     dynamic: Vec<([usize; 2], Option<usize>)>,

@@ -6,15 +6,55 @@ use rustc_hash::FxHashSet;
 
 use super::names::Names;
 use super::{
-    aggregate_hint, called, constructs, inputs, is_blank, is_symbol, plain_symbol, source, sql, variable,
+    aggregate_hint, called, constructs, expressions, inputs, is_blank, is_symbol, plain_symbol, source, sql,
+    variable,
 };
-use crate::functions::{Aggregate, Function, MATH_CONTEXT, check_callee, decimal_constant, makes_callee};
+use crate::functions::{Aggregate, Function, check_callee, decimal_constant};
 use crate::syntax::ast::{Arg, At, Call, Clause, Not, Or, Pattern, RuleCall, SourceId, Term, VarId};
 use crate::values::variable::VarSet;
 
 /// A conjunction, in the order written.
 pub(crate) fn conjunction(forms: &[Edn], names: &mut Names) -> Result<Vec<Clause>, Error> {
-    forms.iter().filter(|form| !is_empty_not(form)).map(|form| clause(form, names)).collect()
+    let mut clauses = Vec::with_capacity(forms.len());
+    for form in forms.iter().filter(|form| !is_empty_not(form)) {
+        push(form, names, &mut clauses)?;
+    }
+    Ok(clauses)
+}
+
+/// The variable for `form`, which is a variable or a call, as the operand of an aggregate or a window. Appends the clauses
+/// that compute it, unless an equal operand has them.
+pub(super) fn operand(form: &Edn, names: &mut Names, clauses: &mut Vec<Clause>) -> Result<VarId, Error> {
+    if let Some(name) = variable(form) {
+        return Ok(names.var(name));
+    }
+    if called(form).is_none() {
+        return Err(invalid(form, "expected a variable or a call")
+            .hint("bind the value to a variable in an earlier clause"));
+    }
+    let name = expressions::operand_name(form);
+    if names.known_var(&name).is_none() {
+        expressions::reject_aggregate(form)?;
+        push(&expressions::binding_clause(form.clone(), name.clone()), names, clauses)?;
+    }
+    Ok(names.var(&name))
+}
+
+/// Appends a clause, after those that compute its nested calls.
+fn push(form: &Edn, names: &mut Names, clauses: &mut Vec<Clause>) -> Result<(), Error> {
+    if let Some([call, rest @ ..]) = form.as_seq()
+        && let Some([head, args @ ..]) = called(call)
+        && is_symbol(head, constructs::WINDOW)
+    {
+        let window = constructs::window(form, (args, call.span), rest, names, clauses)?;
+        clauses.push(window);
+        return Ok(());
+    }
+    let flat = expressions::flatten(form, &names.calls)?;
+    for form in flat.as_deref().unwrap_or(std::slice::from_ref(form)) {
+        clauses.push(clause(form, names)?);
+    }
+    Ok(())
 }
 
 /// `(not)` excludes nothing.
@@ -120,12 +160,9 @@ fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Nam
     let [head, args @ ..] = items else {
         return Err(invalid(form, "a call must start with a function name"));
     };
-    if is_symbol(head, constructs::WINDOW) {
-        return constructs::window(form, (args, at), rest, names);
-    }
     let number = names.call();
     let (function, args) = match (plain_symbol(head), &head.node) {
-        (Some(name), _) if matches!(name.as_str(), "pull" | "datomic.api/pull") => pull(args, at, names)?,
+        (Some(name), _) if expressions::is_pull(name) => pull(args, at, names)?,
         (Some(name), _) => {
             let function = Function::resolve(name, args.len()).map_err(|error| match error.code() {
                 Code::UnknownFunction => unknown_function(error, name, names).at(head.span),
@@ -225,35 +262,20 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
     Ok(args)
 }
 
-/// Rejects an argument that would need evaluation: a call, or a collection that contains a variable. Treating it as
-/// data would silently give a wrong result.
+/// Rejects a collection that contains a variable or a call. Treating it as data would silently give a wrong result.
 fn plain_data(form: &Edn) -> Result<(), Error> {
     match &form.node {
         _ if variable(form).is_some() => Err(invalid(form, "a collection literal cannot contain a variable")
             .hint("build the collection with a function call: [(vector ?x 1) ?v]")),
-        Node::List(items) if items.first().and_then(Edn::as_symbol).is_some_and(makes_callee) => {
-            items[1..].iter().try_for_each(plain_data).map_err(|error| match items.iter().any(is_variable) {
-                true => error.hint("bind the function first: [(partial + ?n) ?f] [(map ?f ?xs) ?ys]"),
-                false => error,
-            })
-        }
-        Node::List(items) if items.first().is_some_and(|head| is_symbol(head, MATH_CONTEXT)) => {
-            items[1..].iter().try_for_each(plain_data).map_err(|error| {
-                error.hint("bind the context first: [(java.math.MathContext. ?digits) ?context]")
-            })
-        }
         Node::List(items) if items.first().is_some_and(|head| is_symbol(head, "fn")) => {
             Err(invalid(form, "function literals are not supported in queries").hint(
                 "pass a function name, or call the function for each element: \
                  [(identity ?xs) [?x ...]] [(* ?x ?x) ?y]",
             ))
         }
-        Node::List(items) if items.first().and_then(Edn::as_symbol).is_some() => {
-            let is_function =
-                items[0].as_symbol().is_some_and(|name| Function::resolve(name, items.len() - 1).is_ok());
-            let hint = aggregate_hint(form).filter(|_| !is_function);
-            Err(invalid(form, "function calls cannot be nested")
-                .hint(hint.as_deref().unwrap_or("bind the inner result first: [(* 2 ?x) ?y] [(< ?y 5)]")))
+        _ if expressions::is_never_literal(form) => {
+            Err(invalid(form, "a collection literal cannot contain a call")
+                .hint("build the collection with a function call: [(vector (inc ?x) 1) ?v]"))
         }
         Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter().try_for_each(plain_data),
         Node::Map(entries) => {
@@ -268,7 +290,7 @@ fn is_variable(form: &Edn) -> bool {
 }
 
 /// What `(quote x)` quotes.
-fn quoted(form: &Edn) -> Option<&Edn> {
+pub(super) fn quoted(form: &Edn) -> Option<&Edn> {
     match called(form)? {
         [head, inner] if is_symbol(head, "quote") => Some(inner),
         _ => None,
@@ -289,7 +311,7 @@ fn rule_call(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
 
 fn not(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
     let clauses = conjunction(rest, names)?;
-    let join = free(&clauses);
+    let join = written_vars(&clauses, names);
     Ok(Clause::Not(Not { join, clauses, at: At(form.span) }))
 }
 
@@ -311,10 +333,10 @@ fn or(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
         return Err(invalid(form, "an or clause requires at least one branch"));
     }
     let branches: Vec<Vec<Clause>> = rest.iter().map(|form| branch(form, names)).collect::<Result<_, _>>()?;
-    let join = free(&branches[0]);
+    let join = written_vars(&branches[0], names);
     let first: FxHashSet<VarId> = join.iter().copied().collect();
     for (clauses, branch_form) in branches.iter().zip(rest) {
-        let vars: FxHashSet<VarId> = free(clauses).into_iter().collect();
+        let vars: FxHashSet<VarId> = written_vars(clauses, names).into_iter().collect();
         if vars != first {
             return Err(different_vars(branch_form, &first, &vars, names));
         }
@@ -356,7 +378,10 @@ fn branch(form: &Edn, names: &mut Names) -> Result<Vec<Clause>, Error> {
                 _ => conjunction(&items[1..], names),
             }
         }
-        _ => Ok(vec![clause(form, names)?]),
+        _ => {
+            let mut clauses = Vec::new();
+            push(form, names, &mut clauses).map(|()| clauses)
+        }
     }
 }
 
@@ -396,6 +421,13 @@ fn inside<T>(
     let parsed = parse(names);
     names.leave(outer);
     parsed
+}
+
+/// [`free`] without the variables of nested calls, which are local.
+pub(super) fn written_vars(clauses: &[Clause], names: &Names) -> Vec<VarId> {
+    let mut vars = free(clauses);
+    vars.retain(|var| !names.vars[var.0 as usize].is_generated());
+    vars
 }
 
 /// The variables that `clauses` share with their context, in order of appearance.

@@ -2,11 +2,11 @@
 //!
 //! Their names are not reserved. The arguments of a rule are never clauses, so a rule of that name remains callable.
 
-use annals_edn::{Code, Edn, Error, Node, Span};
+use annals_edn::{Code, Edn, Error, Node, Span, read_one};
 
-use super::clauses::{conjunction, free};
+use super::clauses::{conjunction, operand, written_vars};
 use super::names::Names;
-use super::{is_symbol, variable};
+use super::{aggregate_hint, called, is_symbol, variable};
 use crate::syntax::ast::{At, Clause, GivenClause, OptionalClause, WindowClause};
 use crate::syntax::window::Window;
 
@@ -34,7 +34,7 @@ pub(super) fn clause(
     names: &mut Names,
 ) -> Result<Clause, Error> {
     let (guard, body) = (guard.and_then(variable).map(|name| names.var(name)), conjunction(body, names)?);
-    let (vars, at) = (free(&body), At(form.span));
+    let (vars, at) = (written_vars(&body, names), At(form.span));
     Ok(match guard {
         Some(guard) => Clause::Given(GivenClause::new(guard, vars, body, at)),
         None => Clause::Optional(OptionalClause {
@@ -47,14 +47,24 @@ pub(super) fn clause(
     })
 }
 
-/// The clause `form`, given the arguments of `over` and what follows that call.
+/// The clause `form`, given the arguments of `over` and what follows that call. Appends the clauses that compute its
+/// operands to `before`.
 pub(super) fn window(
     form: &Edn,
     (args, at): (&[Edn], Span),
     rest: &[Edn],
     names: &mut Names,
+    before: &mut Vec<Clause>,
 ) -> Result<Clause, Error> {
-    let window = Window::parse(args, at, &mut |name| names.var(name))?;
+    let window = Window::parse(args, at, &mut |form, is_parameter| {
+        let varies = |part: &Edn| variable(part).is_some() && !names.is_single_input(part);
+        if is_parameter && contains(form, &varies) {
+            return Err(Error::new(Code::InvalidClause, format!("{form} must be the same for all rows"))
+                .at(form.span)
+                .hint("write a literal, or an input of :in that has a single value"));
+        }
+        operand(form, names, before)
+    })?;
     let result = if let [result] = rest { variable(result) } else { None };
     let result = result.ok_or_else(|| {
         Error::new(Code::InvalidClause, "a window must bind one variable")
@@ -65,17 +75,28 @@ pub(super) fn window(
     Ok(Clause::Window(Box::new(WindowClause { window, text, result: names.var(result), at: At(form.span) })))
 }
 
-/// Whether a query may use one of these constructs. It is much faster than parsing it.
+/// Whether a query may use one of these constructs, or aggregate a call, whose result may be optional. It is much faster than
+/// parsing it.
 pub(crate) fn mentions_construct(query: &Edn) -> bool {
     contains(query, &|form| match &form.node {
         Node::Symbol(name) => NAMES.contains(&name.as_str()),
-        Node::Str(text) => NAMES.iter().any(|name| text.contains(name)),
-        _ => false,
+        Node::Str(text) => {
+            NAMES.iter().any(|name| text.contains(name))
+                || (text.contains(":find") && read_one(text).is_ok_and(|query| mentions_construct(&query)))
+        }
+        _ => {
+            matches!(called(form), Some([_, .., last]) if called(last).is_some() && aggregate_hint(form).is_some())
+        }
     })
 }
 
-fn contains(form: &Edn, is_wanted: &dyn Fn(&Edn) -> bool) -> bool {
+/// Whether `form` or any part of it satisfies `is_wanted`.
+pub(super) fn contains(form: &Edn, is_wanted: &dyn Fn(&Edn) -> bool) -> bool {
+    let in_part = |part: &Edn| contains(part, is_wanted);
     is_wanted(form)
-        || form.as_seq().unwrap_or_default().iter().any(|item| contains(item, is_wanted))
-        || form.as_map().unwrap_or_default().iter().any(|(_, value)| contains(value, is_wanted))
+        || match &form.node {
+            Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter().any(in_part),
+            Node::Map(entries) => entries.iter().any(|(key, value)| in_part(key) || in_part(value)),
+            _ => false,
+        }
 }

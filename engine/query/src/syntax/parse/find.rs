@@ -5,19 +5,26 @@ use std::sync::Arc;
 use annals_edn::counted;
 use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 
+use super::clauses::operand;
+use super::expressions::operand_name;
 use super::names::Names;
 use super::sections::Sections;
 use super::{aggregate_hint, called, invalid, is_symbol, source, variable};
 use crate::functions::{Aggregate, PERCENTILE};
 use crate::syntax::ast::{
-    At, Find, FindElem, FindShape, Input, KeyKind, PullSpec, ReturnMap, SourceId, VarId,
+    At, Clause, Find, FindElem, FindShape, Input, KeyKind, PullSpec, ReturnMap, SourceId, VarId,
 };
 use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::number::Number;
 
-/// The columns and their shape.
-pub(crate) fn parse(sections: &Sections<'_>, names: &mut Names, inputs: &[Input]) -> Result<Find, Error> {
+/// The columns and their shape. Appends the clauses that compute the operands of aggregates.
+pub(crate) fn parse(
+    sections: &Sections<'_>,
+    names: &mut Names,
+    inputs: &[Input],
+    clauses: &mut Vec<Clause>,
+) -> Result<Find, Error> {
     let forms = sections.find.expect("a complete query has :find").forms;
     let (shape, columns) = match forms {
         [one @ Edn { node: Node::Vector(inner), span }] if called(one).is_none() => match inner.as_slice() {
@@ -28,12 +35,17 @@ pub(crate) fn parse(sections: &Sections<'_>, names: &mut Names, inputs: &[Input]
         [column, dot] if is_symbol(dot, ".") => (FindShape::Scalar, std::slice::from_ref(column)),
         columns => (FindShape::Relation, columns),
     };
-    let mut element = |form| element(form, names, inputs);
+    let mut element = |form| element(form, names, inputs, clauses);
     let elements = columns.iter().map(&mut element).collect::<Result<_, _>>()?;
     Ok(Find { shape, elements })
 }
 
-fn element(form: &Edn, names: &mut Names, inputs: &[Input]) -> Result<FindElem, Error> {
+fn element(
+    form: &Edn,
+    names: &mut Names,
+    inputs: &[Input],
+    clauses: &mut Vec<Clause>,
+) -> Result<FindElem, Error> {
     if variable(form).is_some() {
         return Ok(FindElem::Var(column_var(form, names)?, At(form.span)));
     }
@@ -41,7 +53,7 @@ fn element(form: &Edn, names: &mut Names, inputs: &[Input]) -> Result<FindElem, 
     match items {
         [head, rest @ ..] if is_symbol(head, "pull") => pull(form, rest, names, inputs),
         [head, rest @ ..] => match head.as_symbol() {
-            Some(name) => aggregate(form, name, rest, names),
+            Some(name) => aggregate(form, name, rest, names, clauses),
             None => Err(not_a_variable(head)),
         },
         [] => Err(not_a_variable(form)),
@@ -113,15 +125,21 @@ fn pull_input(name: &Symbol, form: &Edn, inputs: &[Input]) -> Result<usize, Erro
 /// The linked form of a stored aggregate: `(annals/aggregate [query rules name] ?x)`.
 pub(crate) const STORED: &str = "annals/aggregate";
 
-fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Result<FindElem, Error> {
+fn aggregate(
+    form: &Edn,
+    name: &Symbol,
+    args: &[Edn],
+    names: &mut Names,
+    clauses: &mut Vec<Clause>,
+) -> Result<FindElem, Error> {
     if let (STORED, [spelled, var]) = (name.as_str(), args) {
         let constant = names.constant(spelled, true);
-        let var = column_var(var, names)?;
+        let var = aggregated(name, var, names, clauses)?;
         return Ok(FindElem::Aggregate { aggregate: Aggregate::Stored(constant.0), var, at: At(form.span) });
     }
     if name.as_str() == PERCENTILE {
-        let constant = names.constant(&Edn::double(fraction(args, form.span)?), true);
-        let var = column_var(&args[1], names)?;
+        let constant = names.constant(&Edn::double(column_fraction(args, form.span, names)?), true);
+        let var = aggregated(name, &args[1], names, clauses)?;
         return Ok(FindElem::Aggregate { aggregate: Aggregate::Stored(constant.0), var, at: At(form.span) });
     }
     if !Aggregate::is_named(name) {
@@ -143,10 +161,39 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
         }
     };
     let aggregate = Aggregate::resolve(name, number).map_err(|error| error.at(form.span))?;
-    if called(var).is_some() {
-        return Err(call_in_aggregate(name, var));
+    Ok(FindElem::Aggregate { aggregate, var: aggregated(name, var, names, clauses)?, at: At(form.span) })
+}
+
+/// The variable for `form`, which is the operand of the aggregate `name`.
+fn aggregated(
+    name: &Symbol,
+    form: &Edn,
+    names: &mut Names,
+    clauses: &mut Vec<Clause>,
+) -> Result<VarId, Error> {
+    match called(form) {
+        None => column_var(form, names),
+        Some([_, _]) if aggregate_hint(form).is_some() => Err(nested_aggregate(name, form)),
+        Some(_) => operand(form, names, clauses),
     }
-    Ok(FindElem::Aggregate { aggregate, var: column_var(var, names)?, at: At(form.span) })
+}
+
+/// The variable that `form` names: itself, or the one for an operand of an aggregate or a window.
+pub(super) fn known_operand(form: &Edn, names: &Names) -> Option<VarId> {
+    match variable(form) {
+        Some(name) => names.known_var(name),
+        None => names.known_var(&operand_name(form)),
+    }
+}
+
+/// As [`fraction`], for a column, in which it can be an input. The value of that input is written into the query before it
+/// is prepared, so only an analysis without arguments sees the placeholder.
+pub(super) fn column_fraction(args: &[Edn], at: Span, names: &Names) -> Result<f64, Error> {
+    const PLACEHOLDER: f64 = 0.5;
+    match args {
+        [input, _] if names.is_single_input(input) => Ok(PLACEHOLDER),
+        _ => fraction(args, at),
+    }
 }
 
 /// The first of the two arguments of the percentile at `at`.
@@ -156,38 +203,43 @@ pub(crate) fn fraction(args: &[Edn], at: Span) -> Result<f64, Error> {
         [fraction, _] if let Some(fraction @ 0.0..=1.0) = number(fraction).map(|it| it.to_f64()) => {
             Ok(fraction)
         }
-        _ => Err(invalid(at, "percentile takes a literal fraction from 0 to 1, and a variable")
-            .hint("write (percentile 0.95 ?x) for the 95th percentile")),
+        _ => Err(invalid(
+            at,
+            "percentile takes a fraction from 0 to 1 as a literal or an input, and a variable",
+        )
+        .hint("write (percentile 0.95 ?x) for the 95th percentile")),
     }
 }
 
-/// The error for `(sum (* 2 ?x))` and `(max (count ?x))`.
-fn call_in_aggregate(name: &Symbol, call: &Edn) -> Error {
-    let hint = match aggregate_hint(call) {
-        Some(_) => format!(
-            "aggregates cannot be nested; bind the inner aggregate with a nested query, \
-             [(q [:find ?group {call} :where …] $) [[?group ?y]]], then use :find ({name} ?y) :with ?group"
-        ),
-        None => format!("bind the result in :where with [{call} ?y], then use ({name} ?y) in :find"),
-    };
-    invalid(call.span, format!("the aggregate {name} takes a variable, not a call")).hint(hint)
+/// The error for `(max (count ?x))`, in which `count` can be an aggregate or a function.
+fn nested_aggregate(name: &Symbol, call: &Edn) -> Error {
+    let mut hint = format!(
+        "bind the inner aggregate with a nested query, [(q [:find ?group {call} :where …] $) [[?group ?y]]], then \
+         use :find ({name} ?y) :with ?group"
+    );
+    if let Some([head, arg]) = called(call)
+        && is_symbol(head, "count")
+    {
+        hint += &format!("; for the length of a string or a collection, write ({name} (.length {arg}))");
+    }
+    invalid(call.span, "aggregates cannot be nested").hint(hint)
 }
 
 /// `:with`
 pub(crate) fn with(sections: &Sections<'_>, names: &mut Names) -> Result<Vec<VarId>, Error> {
     let Some(part) = sections.with else { return Ok(Vec::new()) };
-    let mut vars = Vec::with_capacity(part.forms.len());
-    for form in part.forms {
-        let name = variable(form).ok_or_else(|| {
-            let error = invalid(form.span, ":with accepts only variables");
-            match aggregate_hint(form) {
-                Some(hint) => error.hint(hint),
-                None => error,
-            }
-        })?;
-        vars.push(names.known_var(name).ok_or_else(|| unbound(name, form))?);
+    part.forms.iter().map(|form| known_operand(form, names).ok_or_else(|| invalid_with(form))).collect()
+}
+
+fn invalid_with(form: &Edn) -> Error {
+    if let Some(name) = variable(form) {
+        return unbound(name, form);
     }
-    Ok(vars)
+    let error = invalid(form.span, ":with accepts only variables");
+    match aggregate_hint(form) {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
 }
 
 /// `:keys`, `:syms` or `:strs`

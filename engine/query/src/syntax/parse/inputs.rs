@@ -39,7 +39,13 @@ fn input(number: usize, form: &Edn, before: &[Input], names: &mut Names) -> Resu
             }
         }
         Some(name) if variable(form).is_none() && !is_blank(form) => Ok(Input::Pull(name.clone(), at)),
-        _ => Ok(Input::Binding(binding(form, names)?, at)),
+        _ => {
+            let binding = binding(form, names)?;
+            if let Binding::Scalar(var) = binding {
+                names.single_inputs.push(var);
+            }
+            Ok(Input::Binding(binding, at))
+        }
     }
 }
 

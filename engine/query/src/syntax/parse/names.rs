@@ -18,6 +18,8 @@ pub(crate) struct Names {
     in_rule: bool,
     /// the query has a `%` input
     pub(crate) takes_rules: bool,
+    /// the variables of `:in` that have one value
+    pub(crate) single_inputs: Vec<VarId>,
 }
 
 /// The state that is restored when a scope is left.
@@ -53,6 +55,12 @@ impl Names {
     /// The variable of that name, if this scope has it.
     pub(crate) fn known_var(&self, name: &Symbol) -> Option<VarId> {
         self.scope.get(name).copied()
+    }
+
+    /// Whether `form` is the variable of an input that has one value.
+    pub(crate) fn is_single_input(&self, form: &Edn) -> bool {
+        let var = form.as_symbol().and_then(|name| self.known_var(name));
+        var.is_some_and(|var| self.single_inputs.contains(&var))
     }
 
     /// Adds `name` to this scope with its number from another scope.

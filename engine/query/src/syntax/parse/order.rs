@@ -5,9 +5,10 @@
 
 use annals_edn::{Edn, Error, Node};
 
+use super::find::{column_fraction, known_operand};
 use super::names::Names;
 use super::sections::{Section, Sections};
-use super::{called, fraction, invalid, is_symbol, variable};
+use super::{called, invalid, is_symbol, variable};
 use crate::batches::sort::SortKey;
 use crate::functions::{Aggregate, PERCENTILE};
 use crate::syntax::ast::{Find, FindElem, OrderKey, VarId};
@@ -99,10 +100,11 @@ fn column(form: &Edn, find: &Find, with: &[VarId], names: &Names) -> Result<usiz
 fn is_aggregate(form: &Edn, elem: &FindElem, names: &Names) -> bool {
     let FindElem::Aggregate { aggregate, var, .. } = elem else { return false };
     let Some(items @ [head, args @ .., last]) = form.as_seq() else { return false };
-    let same_var = variable(last).and_then(|name| names.known_var(name)) == Some(*var);
+    let same_var = known_operand(last, names) == Some(*var);
     if let (Aggregate::Stored(constant), true) = (aggregate, is_symbol(head, PERCENTILE)) {
         let known = &names.constants[*constant as usize].form;
-        return same_var && fraction(&items[1..], form.span).is_ok_and(|it| Edn::double(it) == *known);
+        return same_var
+            && column_fraction(&items[1..], form.span, names).is_ok_and(|it| Edn::double(it) == *known);
     }
     let number = match args {
         [] => None,

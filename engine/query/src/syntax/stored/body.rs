@@ -10,6 +10,7 @@ use super::ask::BodyQuery;
 use super::predicate::without_states;
 use super::template::variables;
 use super::updates::{DataFlow, TemplateUpdate, is_list_binding, with_positions};
+use crate::syntax::parse::expressions::flatten;
 use crate::syntax::parse::{is_blank, variable};
 
 const KEYS: [&str; 11] =
@@ -97,7 +98,7 @@ impl Body {
         let names_states = plain.is_some() && plain.as_ref() != clauses;
         let ask = match &mut kind {
             FunctionKind::Transaction(made) => {
-                let written = clauses.and_then(Edn::as_seq).unwrap_or_default();
+                let written = &flat_clauses(clauses.and_then(Edn::as_seq).unwrap_or_default())?;
                 let mut columns = made.row.clone();
                 made.updates = DataFlow::new(&params, written, rules).updates(&made.forms, &mut columns);
                 let clauses = clauses.map(|_| with_positions(written, &columns));
@@ -126,15 +127,29 @@ impl Body {
     pub(crate) fn verify(&self, db: &Db) -> Result<(), Error> {
         let asks = self.require.iter().map(|requirement| (":require", &requirement.ask));
         for (part, ask) in self.ask.iter().map(|ask| (":where", ask)).chain(asks) {
-            ask.verify(db.schema()).map_err(|error| {
-                let invalid = invalid(part, error.message()).with("error", error.code().as_str());
-                match error.hint_text() {
-                    Some(hint) => invalid.hint(hint),
-                    None => invalid,
-                }
-            })?;
+            ask.verify(db.schema()).map_err(|error| invalid_query(part, &error))?;
         }
         Ok(())
+    }
+}
+
+/// `clauses` with a clause for each nested call, so that the analysis of updates follows values through them.
+fn flat_clauses(clauses: &[Edn]) -> Result<Vec<Edn>, Error> {
+    let mut flat = Vec::with_capacity(clauses.len());
+    for (index, clause) in clauses.iter().enumerate() {
+        let flattened = flatten(clause, &format_args!("clause-{index}"));
+        let flattened = flattened.map_err(|error| invalid_query(":where", &error))?;
+        flat.extend(flattened.unwrap_or_else(|| vec![clause.clone()]));
+    }
+    Ok(flat)
+}
+
+/// The error for a part whose query has `error`.
+fn invalid_query(part: &str, error: &Error) -> Error {
+    let invalid = invalid(part, error.message()).with("error", error.code().as_str());
+    match error.hint_text() {
+        Some(hint) => invalid.hint(hint),
+        None => invalid,
     }
 }
 

@@ -43,7 +43,7 @@ const PLAN_KEPT_AFTER: Duration = Duration::from_millis(10);
 /// The start of the names of the search functions.
 const SEARCH: &str = "fulltext";
 /// The functions that accept a time zone.
-const CALENDAR: [&str; 3] = ["date-trunc", "date-part", "date-add"];
+const CALENDAR: [&str; 4] = ["date-trunc", "date-part", "date-add", "date-format"];
 
 /// A query with its resolved inputs.
 pub struct Ask {

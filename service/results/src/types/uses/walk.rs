@@ -170,6 +170,13 @@ impl Walk<'_> {
                 let default = self.operand(term(3));
                 self.uses.defaults.extend(results[0].zip(default));
             }
+            (_, "coalesce", Binding::Scalar(_)) => {
+                self.unite(results[0], first);
+                for arg in &call.args[1..] {
+                    let default = self.operand(term_of(arg));
+                    self.uses.defaults.extend(results[0].zip(default));
+                }
+            }
             (Function::Missing | Function::GetSome, ..) => {
                 self.entity(term(1), source);
                 (2..call.args.len())
@@ -182,7 +189,9 @@ impl Walk<'_> {
             (Function::Untuple, _, Binding::Tuple(_)) => {
                 self.uses.tuples.extend(first.map(|tuple| (tuple, results)))
             }
-            (_, "name" | "namespace" | "str" | "subs" | "format", _) => self.note(results[0], None, &TEXT),
+            (_, "name" | "namespace" | "str" | "subs" | "format" | "date-format", _) => {
+                self.note(results[0], None, &TEXT)
+            }
             (_, "false?" | "true?", _) => {
                 self.uses.constants.extend(first.map(|var| (var, Edn::bool(name == "true?"))))
             }
