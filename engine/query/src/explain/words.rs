@@ -82,7 +82,7 @@ impl<'a> VariableNames<'a> {
         }
         let written = self.logic.names.get(&var).copied().unwrap_or(var);
         let base = match self.query.vars.get(written.0 as usize) {
-            Some(known) => known.name.to_string(),
+            Some(known) => known.label().to_owned(),
             None => format!("?{}", var.0),
         };
         let number = next.entry(base.clone()).or_insert(1);

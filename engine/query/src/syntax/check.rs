@@ -2,13 +2,16 @@
 //!
 //! Reading order: [`arguments`] (inputs and their arguments), [`calls`] (rules and rule calls), [`components`]
 //! (recursion and stratification), [`scopes`] (the variables of `optional`, `given` and windows), [`safety`] (required
-//! bindings), [`nullable`] (what a nil does), [`canonical`] (result order) and [`given`] (inputs
+//! bindings), [`defaults`] (those of `coalesce`), [`expressions`] (nested calls),
+//! [`nullable`] (what a nil does), [`canonical`] (result order) and [`given`] (inputs
 //! that identify entities).
 
 mod arguments;
 mod calls;
 mod canonical;
 mod components;
+mod defaults;
+pub(crate) mod expressions;
 mod given;
 mod mistakes;
 mod multiplicity;
@@ -121,6 +124,8 @@ pub(crate) fn check_for_views(
         mistakes::check(&mut query, inputs, &mut departures)?;
         multiplicity::resolve(&mut query, inputs, &mut departures)?;
     }
+    defaults::convert(&mut query, inputs);
+    expressions::resolve(&mut query, &mut departures)?;
     nullable::add_tests(&mut query);
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);

@@ -8,7 +8,7 @@ mod nil_tests;
 use annals_edn::{Code, Edn, Error};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{CheckedQuery, calls, scopes};
+use super::{CheckedQuery, calls, expressions, scopes};
 use crate::functions::Function;
 use crate::syntax::ast::{
     Arg, Binding, Branch, Call, Clause, FindElem, Input, Query, Term, VarId, visit_clauses, visit_vars,
@@ -21,7 +21,7 @@ pub(super) use nil_tests::add_tests;
 /// The functions that receive nil as a value, and never return it.
 const TOTAL: [&str; 9] = ["nil?", "some?", "not", "true?", "false?", "tuple", "vector", "list", "hash-map"];
 /// Those that can return it.
-const CONDITIONALS: [&str; 7] = ["or", "and", "if", "if-not", "when", "when-not", "cond"];
+const CONDITIONALS: [&str; 8] = ["coalesce", "or", "and", "if", "if-not", "when", "when-not", "cond"];
 
 /// The nullable variables of a validated query.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +53,7 @@ pub(crate) fn check_computed_subquery(form: &Edn, args: &[Option<&Edn>]) -> Resu
         Code::InvalidQuery,
         "a subquery that returns optional values must be a literal, and so must its rules",
     )
-    .hint("write it inside the call of q, or replace nil in it, as in [(or ?x 0) ?y]"))
+    .hint("write it inside the call of q, or replace nil in it, as in [(coalesce ?x 0) ?y]"))
 }
 
 struct Analysis<'q> {
@@ -93,6 +93,7 @@ impl Subquery {
             calls::limit(&query).and_then(|()| calls::resolve(&mut query, &names)).ok()?;
         }
         scopes::resolve(&mut query, &mut Vec::new()).ok()?;
+        expressions::resolve(&mut query, &mut Vec::new()).ok()?;
         let Nullable { vars, inputs } = Analysis::of(&query)?.summary();
         let may_be_nil = |element: &FindElem| {
             vars.has(element.var())
@@ -207,6 +208,9 @@ impl<'q> Analysis<'q> {
     /// The variables that `clause` can bind to nil.
     fn outputs(&self, clause: &Clause, nullable: &VarSet) -> VarSet {
         match clause {
+            Clause::Optional(optional) if expressions::is_plain_argument(self.query, optional, nullable) => {
+                VarSet::default()
+            }
             Clause::Optional(optional) => optional.outputs.iter().copied().collect(),
             Clause::Or(or) => {
                 let mut outputs = VarSet::default();
@@ -266,7 +270,7 @@ impl<'q> Analysis<'q> {
             Arg::Source(_) => true,
         };
         let may_return_nil = || match (call.function.name(), call.args.as_slice()) {
-            ("or", [.., last]) => !is_value(last),
+            ("or" | "coalesce", [.., last]) => !is_value(last),
             ("if" | "if-not", [_, then, other]) => !(is_value(then) && is_value(other)),
             (name, _) => CONDITIONALS.contains(&name) || !self.strict_arguments(clause, nullable).is_empty(),
         };
