@@ -10,6 +10,8 @@ use annals_edn::{Code, Edn, Error, Node, Symbol, read_one};
 use super::body::{Body, FunctionKind};
 use super::renames::following_renames;
 use crate::functions::{Aggregate, Function};
+use crate::syntax::parse::expressions::nested_positions;
+use crate::syntax::parse::order::is_sort_option;
 use crate::syntax::parse::{STORED_AGGREGATE, called, parse_inputs, variable};
 use crate::values::argument::Argument;
 
@@ -84,7 +86,7 @@ fn call_of(clause: &Edn) -> Option<&Edn> {
 
 /// Whether some clause in `form` calls a function that is not built in, by a name with a namespace.
 pub(crate) fn calls_unknown(form: &Edn) -> bool {
-    if call_of(form).is_some_and(|call| unknown_call(call).is_some()) {
+    if call_of(form).is_some_and(|call| unknown_call(call).is_some() || nests_unknown(call)) {
         return true;
     }
     if columns(form).iter().any(finds_unknown) {
@@ -95,6 +97,14 @@ pub(crate) fn calls_unknown(form: &Edn) -> bool {
         Node::Map(entries) => entries.iter().any(|(_, value)| calls_unknown(value)),
         _ => false,
     }
+}
+
+/// Whether a call that is nested in `call` is of such a function.
+fn nests_unknown(call: &Edn) -> bool {
+    let items = call.as_seq().unwrap_or_default();
+    nested_positions(call)
+        .into_iter()
+        .any(|at| unknown_call(&items[at]).is_some() || nests_unknown(&items[at]))
 }
 
 /// The `:find` elements of a query in vector form, or of a map that may be a query.
@@ -117,7 +127,7 @@ fn is_section(form: Option<&Edn>, name: &str) -> bool {
 fn finds_unknown(column: &Edn) -> bool {
     let within =
         |column: &Edn| matches!(&column.node, Node::Vector(items) if items.iter().any(finds_unknown));
-    unknown_aggregate(column).is_some() || within(column)
+    unknown_aggregate(column).is_some() || nests_unknown(column) || within(column)
 }
 
 /// The name and the variable of an aggregate that is not built in.
@@ -144,10 +154,8 @@ impl Linker<'_> {
             Node::Vector(items) if is_section(items.first(), "find") => Node::Vector(self.query(items)?),
             Node::Vector(items) => {
                 let mut all = items.iter().map(|item| self.form(item)).collect::<Result<Vec<_>, _>>()?;
-                if let (Some(call), Some(first)) = (call_of(form).and_then(unknown_call), all.first_mut())
-                    && let Some(spelled) = self.spell(call.0, call.1).map_err(|error| error.at(first.span))?
-                {
-                    first.node = spelled;
+                if call_of(form).is_some() {
+                    self.call(&mut all[0])?;
                 }
                 Node::Vector(all)
             }
@@ -157,8 +165,8 @@ impl Linker<'_> {
             Node::Map(entries) => {
                 let entry = |(key, value): &(Edn, Edn)| {
                     let linked = match key.as_keyword().map(|key| key.as_str()) {
-                        Some("find") => self.column(value)?,
-                        Some("order-by") => value.clone(),
+                        Some("find") => self.operands(value).and_then(|value| self.column(&value))?,
+                        Some("order-by") => self.operands(value)?,
                         _ => self.form(value)?,
                     };
                     Ok((key.clone(), linked))
@@ -170,17 +178,46 @@ impl Linker<'_> {
         Ok(Edn { node, span: form.span })
     }
 
+    /// Links `call` and the calls that are nested in it.
+    fn call(&mut self, call: &mut Edn) -> Result<(), Error> {
+        self.nested_calls(call)?;
+        if let Some((name, args)) = unknown_call(call)
+            && let Some(spelled) = self.spell(name, args).map_err(|error| error.at(call.span))?
+        {
+            call.node = spelled;
+        }
+        Ok(())
+    }
+
+    fn nested_calls(&mut self, call: &mut Edn) -> Result<(), Error> {
+        let positions = nested_positions(call);
+        let (Node::List(items) | Node::Vector(items)) = &mut call.node else { return Ok(()) };
+        positions.into_iter().try_for_each(|at| self.call(&mut items[at]))
+    }
+
+    /// Links the operand of an aggregate, or those of several in brackets.
+    fn operands(&mut self, form: &Edn) -> Result<Edn, Error> {
+        let mut linked = form.clone();
+        match &mut linked.node {
+            Node::Vector(items) if called(form).is_none() => {
+                *items = items.iter().map(|item| self.operands(item)).collect::<Result<_, _>>()?;
+            }
+            _ => self.nested_calls(&mut linked)?,
+        }
+        Ok(linked)
+    }
+
     /// Links a query in vector form, section by section.
     fn query(&mut self, items: &[Edn]) -> Result<Vec<Edn>, Error> {
         let mut section = "";
         let mut linked = Vec::with_capacity(items.len());
         for item in items {
-            if let Some(keyword) = item.as_keyword() {
+            if let Some(keyword) = item.as_keyword().filter(|keyword| !is_sort_option(keyword.as_str())) {
                 section = keyword.as_str();
             }
             linked.push(match section {
-                "find" => self.column(item)?,
-                "order-by" => item.clone(),
+                "find" => self.operands(item).and_then(|item| self.column(&item))?,
+                "order-by" => self.operands(item)?,
                 _ => self.form(item)?,
             });
         }
