@@ -435,5 +435,8 @@ impl BoundPredicate {
 /// A window would see other datoms of the batch, and a missing value must never grant access.
 fn unsupported_construct() -> Error {
     Error::new(annals_edn::Code::InvalidView, "a filter or a policy cannot use optional, given or a window")
-        .hint("test for a missing value with missing? or not")
+        .hint(
+            "test for a missing value with missing? or not; a nested call is optional if a conditional may skip it or \
+             its nil is used, so bind that call in a clause of its own",
+        )
 }

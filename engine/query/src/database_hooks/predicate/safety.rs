@@ -3,11 +3,13 @@
 //! A query compares values of different types, and matches `:db/ident` by its current value. Under a negation, either
 //! would let a mistyped claim or a rename grant access. [`flow`] finds out where the values of a predicate come from.
 //! [`claims`] derives the types that claims must have, and adds [`guards`] where only the data reveals them. [`renames`]
-//! makes names follow their entities. Both [`rewrite`] clauses. [`warnings`] reports likely mistakes.
+//! makes names follow their entities. Both [`rewrite`] clauses, after [`nesting`] has given each call its own.
+//! [`warnings`] reports likely mistakes.
 
 mod claims;
 mod flow;
 mod guards;
+mod nesting;
 mod renames;
 mod rewrite;
 mod warnings;
@@ -54,7 +56,10 @@ impl Safety {
             number_forms(&mut call);
             Flow::of(&call, present.schema()).map(|flow| (call, flow))
         };
-        let (call, flow) = analyzed(call.clone())?;
+        let (mut call, mut flow) = analyzed(call.clone())?;
+        if nesting::flatten_calls(&mut call, &flow)? {
+            (call, flow) = analyzed(call)?;
+        }
         let mut guards = Guards::default();
         let claims = ClaimTypes::of(&flow, present.schema(), &mut guards);
         let (guarded, renames) = (guards.apply(&call), Renames::of(present, &call, &flow)?);
