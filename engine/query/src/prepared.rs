@@ -123,7 +123,7 @@ impl Prepared {
         let checked = Arc::new(checked);
         let logic = Arc::new(bind::lowered(&checked, args, true)?);
         let mut shapes = shapes(&parsed, args, depends_on_facts);
-        counts.into_iter().for_each(|(input, count)| shapes[input] = ArgumentShape::Count(count));
+        counts.into_iter().for_each(|(input, shape)| shapes[input] = shape);
         for input in logic.nullable.inputs.iter().filter(|input| **input < args.len()) {
             shapes[*input] = ArgumentShape::Optional { is_nil: args[*input].is_nil() };
         }

@@ -14,6 +14,8 @@ pub(super) enum ArgumentShape {
     Rules(Edn),
     /// the limit or the offset
     Count(i64),
+    /// that of a percentile
+    Fraction(f64),
     /// the input of a `given`
     Optional {
         is_nil: bool,
@@ -102,6 +104,7 @@ pub(super) fn has_shape(query: &Query, i: usize, argument: &Argument, shape: &Ar
             takes_rules(query, i) && datum.to_edn().stands_as(known)
         }
         (_, ArgumentShape::Count(count)) => super::paging::count_of(argument) == Some(*count),
+        (_, ArgumentShape::Fraction(fraction)) => super::paging::fraction_of(argument) == Some(*fraction),
         (Argument::Db(_), _) => false,
         (_, ArgumentShape::Optional { is_nil }) => argument.is_nil() == *is_nil,
         (Argument::Form(_), ArgumentShape::Data) => !takes_form(query, i),
