@@ -17,7 +17,7 @@ const CASES: &[Case] = &[
         "",
         "aggregate",
     ),
-    ("[:find (sum (* 2 ?a)) :where [_ :p/age ?a]]", "", Code::InvalidQuery, "(* 2 ?a)", "[(* 2 ?a) ?y]"),
+    ("[:find (sum (avg 2 ?a)) :where [_ :p/age ?a]]", "", Code::InvalidClause, "(avg 2 ?a)", "only in :find"),
     (
         "[:find (max (count ?a)) :where [_ :p/age ?a]]",
         "",
@@ -101,11 +101,11 @@ const CASES: &[Case] = &[
         "for each element",
     ),
     (
-        "[:find ?r :where [?e :p/age ?n] [(map (partial + ?n) [1]) ?r]]",
+        "[:find ?r :where [?e :p/age ?n] [(map (partial conj [?n]) [1]) ?r]]",
         "",
         Code::InvalidClause,
         "?n",
-        "bind the function first",
+        "build the collection",
     ),
     (
         "[:find ?e :in $ % :where (r ?e 1)]",
