@@ -15,7 +15,7 @@ mod calendar;
 mod callee;
 mod collections;
 pub(crate) mod comparands;
-mod conditionals;
+pub(crate) mod conditionals;
 mod database;
 mod decimals;
 mod format;

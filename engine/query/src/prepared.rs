@@ -147,7 +147,7 @@ impl Prepared {
             checked.departures.extend(nested);
         }
         let mut shapes = shapes(&parsed, args, depends_on_facts);
-        counts.into_iter().for_each(|(input, count)| shapes[input] = ArgumentShape::Count(count));
+        counts.into_iter().for_each(|(input, shape)| shapes[input] = shape);
         for input in logic.nullable.inputs.iter().filter(|input| **input < args.len()) {
             shapes[*input] = ArgumentShape::Optional { is_nil: args[*input].is_nil() };
         }
