@@ -46,6 +46,8 @@ pub(crate) struct LogicalPlan {
     pub main: Conjunction,
     /// the windows, each with the clauses that follow it; `main` has those before the first
     pub stages: Vec<Stage>,
+    /// the inputs that are joined where they are used, which can be in nested nodes or nowhere
+    pub local_inputs: Vec<InputPattern>,
     /// the variables that may be nil, and the inputs that accept it
     pub nullable: Nullable,
     /// the number of variables, including those of inlined rules
@@ -87,6 +89,8 @@ impl LogicalPlan {
 pub(crate) struct Stage {
     /// the variables whose distinct bindings are the rows of the window
     pub rows: VarSet,
+    /// the same variables, in the order in which they break ties
+    pub tie_order: Vec<VarId>,
     pub window: Window,
     pub result: VarId,
     pub origin: ClauseId,
@@ -407,6 +411,17 @@ impl OrNode {
         let [body, no_match] = self.branches.as_slice() else { return None };
         let [Node::Bind(call, outputs)] = no_match.as_slice() else { return None };
         (call.function == Function::NO_MATCH).then(|| (body.as_slice(), outputs.vars().collect()))
+    }
+
+    /// True if this is an `optional`, and one of the nodes `around` it keeps only the rows without a match.
+    pub(crate) fn is_tested_for_nil(&self, around: &[Node]) -> bool {
+        let Some((body, outputs)) = self.as_optional() else { return false };
+        let is_stored = |var: VarId| {
+            outputs.has(var) && body.iter().any(|node| matches!(node, Node::Data(_)) && node.vars().has(var))
+        };
+        around.iter().any(|node| {
+            matches!(node, Node::Filter(call) if call.function.name() == "nil?" && call.vars().any(is_stored))
+        })
     }
 }
 

@@ -118,7 +118,8 @@ pub fn binding_clauses(clauses: &[Clause], var: VarId) -> &[Clause] {
 /// `clauses` with the body in place of each `optional` whose output must not be nil. It can then be joined in any order.
 pub(crate) fn with_inner_joins(clauses: &[Clause]) -> Cow<'_, [Clause]> {
     let tested = |clause: &Clause| match clause {
-        Clause::Predicate(call) if call.function == Function::IS_PRESENT => call.vars().next(),
+        // `Function::IS_PRESENT` has this name too.
+        Clause::Predicate(call) if call.function.name() == "some?" => call.vars().next(),
         _ => None,
     };
     let mut clauses = Cow::Borrowed(clauses);

@@ -96,8 +96,8 @@ fn nil_is_missing_in_every_stage_and_only_where_a_value_is() {
     let due = "[?t :t/id ?i] (optional [?t :t/due ?d])";
     let cases = [
         (format!("?k :where {due} [(!= ?d 3)] [(over (count ?t)) ?k] [_ :t/due ?d]"), "[2]"),
-        (format!("?i ?m :where {due} [(str ?d) ?s] [(re-find #\"5\" ?s) ?m]"), "[1 \"5\"][2 nil]"),
-        (format!("?i :where {due} [(str ?d) ?s] [(re-find #\"5\" ?s) ?m]"), "[1][2]"),
+        (format!("?i ?m :where {due} [(format \"%d\" ?d) ?s] [(re-find #\"5\" ?s) ?m]"), "[1 \"5\"][2 nil]"),
+        (format!("?i :where {due} [(format \"%d\" ?d) ?s] [(re-find #\"5\" ?s) ?m]"), "[1][2]"),
         (format!("?i :where {due} [?u :t/id 2] (optional [?u :t/due ?e]) [(inc ?d) ?k] [(inc ?e) ?k]"), ""),
         (
             "?i :where [(q [:find ?i ?d :in $ % :where [?t :t/id ?i] (due ?t ?d)] $

@@ -1,9 +1,10 @@
 //! Lowers a validated query to its logical form. Constants become variables, non-recursive rules are inlined, and
 //! identifiers are resolved ([`names`]). [`binding`] computes the variables that clauses require and bind. [`inputs`]
-//! lowers `:in` and `given`, and [`stages`] splits the clauses at windows.
+//! lowers `:in` and `given`, [`local_inputs`] moves collections inward, and [`stages`] splits the clauses at windows.
 
 mod binding;
 mod inputs;
+mod local_inputs;
 mod names;
 mod stages;
 
@@ -16,9 +17,9 @@ use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::{
-    AttributeLookup, AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, LogicalPlan,
-    Node, NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam, TableDelta,
-    TableNode, TuplePattern, WrittenClause, rewrite,
+    AttributeLookup, AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, InputPattern,
+    LogicalPlan, Node, NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam,
+    TableDelta, TableNode, TuplePattern, WrittenClause, rewrite,
 };
 use crate::functions::{Function, no_transactions};
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
@@ -60,6 +61,7 @@ pub(crate) fn lower(
         consts: FxHashMap::default(),
         fixed: Vec::new(),
         guards: FxHashMap::default(),
+        local_inputs: Vec::new(),
         bigints: VarSet::default(),
         written: Vec::with_capacity(query.clauses.len()),
         names: FxHashMap::default(),
@@ -71,13 +73,15 @@ pub(crate) fn lower(
         lookups: RefCell::default(),
     };
     let nullable = Nullable::of(checked);
-    let inputs = lowering.inputs(&nullable.inputs, is_nil);
+    let mut inputs = lowering.inputs(&nullable.inputs, is_nil);
+    lowering.take_local_inputs(&mut inputs, &checked.local_inputs);
     let (main, stages) = lowering.stages(inputs)?;
     let (width, lookups) = (lowering.width as usize, lowering.lookups.take());
-    let Lowering { fixed, written, names, .. } = lowering;
+    let Lowering { fixed, written, names, local_inputs, .. } = lowering;
     let mut logic = LogicalPlan {
         main,
         stages,
+        local_inputs,
         nullable,
         width,
         fixed,
@@ -102,6 +106,7 @@ struct Lowering<'a> {
     fixed: Vec<(VarId, Fixed)>,
     /// the variables of the optional inputs, and whether each is present
     guards: FxHashMap<VarId, bool>,
+    local_inputs: Vec<InputPattern>,
     /// inputs and constants that may be or contain bigints
     bigints: VarSet,
     written: Vec<WrittenClause>,

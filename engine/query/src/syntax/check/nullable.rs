@@ -3,6 +3,8 @@
 //! They are the outputs of an `optional` and of some windows, the guards of a `given`, and what is computed from those.
 //! Any other nil, such as that of a tuple, stays an ordinary value. [`nil_tests`] rewrites the clauses that use them.
 
+mod departures;
+mod inputs;
 mod nil_tests;
 
 use annals_edn::{Code, Edn, Error};
@@ -18,10 +20,12 @@ use crate::values::datum::Datum;
 use crate::values::variable::VarSet;
 pub(super) use nil_tests::add_tests;
 
-/// The functions that receive nil as a value, and never return it.
+/// The functions for which nil is an empty string, or false.
+const NIL_AS_EMPTY: [&str; 3] = ["str", "boolean", "clojure.string/blank?"];
+/// The other functions that receive nil as a value, and never return it.
 const TOTAL: [&str; 9] = ["nil?", "some?", "not", "true?", "false?", "tuple", "vector", "list", "hash-map"];
 /// Those that can return it.
-const CONDITIONALS: [&str; 7] = ["or", "and", "if", "if-not", "when", "when-not", "cond"];
+const CONDITIONALS: [&str; 8] = ["coalesce", "or", "and", "if", "if-not", "when", "when-not", "cond"];
 
 /// The nullable variables of a validated query.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +74,8 @@ struct Analysis<'q> {
 struct Subquery {
     inputs: Vec<usize>,
     columns: Vec<bool>,
+    /// see [`departures`]
+    has_departure: bool,
 }
 
 impl Subquery {
@@ -93,12 +99,14 @@ impl Subquery {
             calls::limit(&query).and_then(|()| calls::resolve(&mut query, &names)).ok()?;
         }
         scopes::resolve(&mut query, &mut Vec::new()).ok()?;
-        let Nullable { vars, inputs } = Analysis::of(&query)?.summary();
+        let analysis = Analysis::of(&query)?;
+        let Nullable { vars, inputs } = analysis.summary();
         let may_be_nil = |element: &FindElem| {
             vars.has(element.var())
                 && !matches!(element, FindElem::Aggregate { aggregate, .. } if aggregate.of_no_values() != Datum::Nil)
         };
-        Some(Subquery { inputs, columns: query.find.elements.iter().map(may_be_nil).collect() })
+        let columns = query.find.elements.iter().map(may_be_nil).collect();
+        Some(Subquery { inputs, columns, has_departure: analysis.departure().is_some() })
     }
 }
 
@@ -122,12 +130,8 @@ impl<'q> Analysis<'q> {
     }
 
     fn summary(&self) -> Nullable {
-        let accepts = |input: &Input| match input {
-            Input::Binding(Binding::Scalar(var) | Binding::Collection(Some(var)), _) => self.guards.has(*var),
-            _ => false,
-        };
-        let inputs = (0..self.query.inputs.len()).filter(|at| accepts(&self.query.inputs[*at])).collect();
-        Nullable { vars: self.nullable(&self.query.clauses, self.guards.clone()), inputs }
+        let vars = self.nullable(&self.query.clauses, self.guards.clone());
+        Nullable { inputs: self.inputs_with_nil(&vars), vars }
     }
 
     /// True if it has found another one.
@@ -249,7 +253,7 @@ impl<'q> Analysis<'q> {
             Clause::Rule(call) => self.nil_params.contains(&(call.rule, at)),
             Clause::Predicate(call) | Clause::Function(call, _) => {
                 let name = call.function.name();
-                TOTAL.contains(&name) || CONDITIONALS.contains(&name)
+                NIL_AS_EMPTY.contains(&name) || TOTAL.contains(&name) || CONDITIONALS.contains(&name)
             }
             _ => true,
         };
@@ -266,7 +270,7 @@ impl<'q> Analysis<'q> {
             Arg::Source(_) => true,
         };
         let may_return_nil = || match (call.function.name(), call.args.as_slice()) {
-            ("or", [.., last]) => !is_value(last),
+            ("or" | "coalesce", [.., last]) => !is_value(last),
             ("if" | "if-not", [_, then, other]) => !(is_value(then) && is_value(other)),
             (name, _) => CONDITIONALS.contains(&name) || !self.strict_arguments(clause, nullable).is_empty(),
         };

@@ -2,29 +2,66 @@
 //!
 //! A variable that another clause binds is a *key* of an `optional`, and the others are its outputs. In a `given`, the
 //! others are local. The clauses after a window do not count for those before it.
+//!
+//! No other order matters. [`rows`] and [`links`] describe a conjunction, from which [`owners`] decides between two
+//! `optional` clauses, and [`keys`] between an `optional` and another clause. [`ties`] orders the rows of a window.
+
+mod keys;
+mod links;
+mod owners;
+mod rows;
+mod ties;
 
 use annals_edn::{Code, Error};
 
 use super::calls::visit;
+use super::{Departure, InputShape, local_inputs};
 use crate::syntax::ast::{
-    Arg, Binding, Clause, GivenClause, Input, OptionalClause, Query, Rule, Term, Var, VarId, visit_vars,
+    Arg, Binding, Clause, GivenClause, Input, OptionalClause, Query, Rule, Term, VarId, visit_vars,
 };
 use crate::syntax::parse::free;
 use crate::values::variable::VarSet;
+use rows::Conjunction;
+pub(crate) use ties::tie_order;
 
-/// Completes the constructs of `query`, whose rule calls need not be resolved.
-pub(super) fn resolve(query: &mut Query, _: &mut Vec<super::Departure>) -> Result<(), Error> {
+/// Completes the constructs of `query`, and rejects those that have two meanings.
+pub(super) fn check(
+    query: &mut Query,
+    shapes: &[InputShape],
+    departures: &mut Vec<Departure>,
+) -> Result<(), Error> {
+    complete(query, Some(shapes), departures)
+}
+
+/// Completes the constructs of a subquery as [`check`] will, if that accepts it. Its rule calls need not be resolved.
+pub(super) fn resolve(query: &mut Query, departures: &mut Vec<Departure>) -> Result<(), Error> {
+    complete(query, None, departures)
+}
+
+fn complete(
+    query: &mut Query,
+    shapes: Option<&[InputShape]>,
+    departures: &mut Vec<Departure>,
+) -> Result<(), Error> {
     if !query.has_constructs() {
         return Ok(());
     }
     check_windows(query)?;
-    let mut scope = Scope { bound: inputs(query), exported: VarSet::default(), is_in_rule: false };
-    let Query { clauses, rules, vars, .. } = query;
-    let mut resolver = Resolver { vars, binding_params: rules.iter().map(binding_params).collect() };
+    let mut resolver = Resolver {
+        inputs: inputs(query),
+        results: results(query),
+        binding_params: binding_params(&query.rules),
+        shapes,
+        departures,
+        query,
+    };
+    let mut clauses = std::mem::take(&mut resolver.query.clauses);
+    let mut rules = std::mem::take(&mut resolver.query.rules);
+    let mut scope = Scope { bound: resolver.inputs.clone(), exported: VarSet::default(), is_in_rule: false };
     for stage in clauses.split_inclusive_mut(Clause::is_window) {
         scope.bound = resolver.conjunction(stage, &scope)?;
     }
-    for Rule { branches, required, .. } in rules {
+    for Rule { branches, required, .. } in &mut rules {
         for branch in branches {
             let bound = branch.head.iter().zip(&*required).filter(|(_, required)| **required);
             let (bound, exported) =
@@ -32,7 +69,23 @@ pub(super) fn resolve(query: &mut Query, _: &mut Vec<super::Departure>) -> Resul
             resolver.conjunction(&mut branch.clauses, &Scope { bound, exported, is_in_rule: true })?;
         }
     }
+    resolver.query.clauses = clauses;
+    resolver.query.rules = rules;
+    let of_ties = ties::departure(resolver.catalog());
+    departures.extend(of_ties.into_iter().chain(local_inputs::departure(query)));
     Ok(())
+}
+
+/// The variables that the query or a rule returns, or that a window reads.
+fn results(query: &Query) -> VarSet {
+    let mut vars = VarSet::from_iter(query.basis());
+    vars.extend(
+        query.rules.iter().flat_map(|rule| &rule.branches).flat_map(|branch| branch.head.iter().copied()),
+    );
+    for window in query.clauses.iter().filter(|clause| clause.is_window()) {
+        visit_vars(window, &mut |var| vars.extend([var]));
+    }
+    vars
 }
 
 fn inputs(query: &Query) -> VarSet {
@@ -76,14 +129,26 @@ fn check_windows(query: &Query) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether `rule` can bind each of its arguments, instead of only testing it.
-fn binding_params(rule: &Rule) -> Vec<bool> {
-    let mut binds = Vec::from_iter(rule.required.iter().map(|required| !required));
-    for branch in &rule.branches {
-        let bound = Binders { params: &[], with_optionals: true }.of(&branch.clauses);
-        binds.iter_mut().zip(&branch.head).for_each(|(binds, var)| *binds &= bound.has(*var));
+/// For each rule, whether it can bind each of its arguments, instead of only testing it.
+fn binding_params(rules: &[Rule]) -> Vec<Vec<bool>> {
+    let unless_required = |rule: &Rule| Vec::from_iter(rule.required.iter().map(|required| !required));
+    let mut params = Vec::from_iter(rules.iter().map(unless_required));
+    loop {
+        let before = params.clone();
+        // The rules are in the order of their first calls, so callees tend to be last.
+        for (number, rule) in rules.iter().enumerate().rev() {
+            for branch in &rule.branches {
+                let bound = Binders { params: &params, with_optionals: true }.of(&branch.clauses);
+                params[number]
+                    .iter_mut()
+                    .zip(&branch.head)
+                    .for_each(|(binds, var)| *binds &= bound.has(*var));
+            }
+        }
+        if params == before {
+            return params;
+        }
     }
-    binds
 }
 
 /// Finds the variables that clauses bind, regardless of what they need.
@@ -135,31 +200,75 @@ struct Scope {
     is_in_rule: bool,
 }
 
+/// What is known about the whole query.
+#[derive(Clone, Copy)]
+struct Catalog<'q> {
+    query: &'q Query,
+    /// `None` while a subquery is analyzed for its caller
+    shapes: Option<&'q [InputShape]>,
+    inputs: &'q VarSet,
+    /// see [`results`]
+    results: &'q VarSet,
+    binding_params: &'q [Vec<bool>],
+}
+
+impl Catalog<'_> {
+    /// The variables that `clause` can bind.
+    fn binders(self, with_optionals: bool, clause: &Clause) -> VarSet {
+        Binders { params: self.binding_params, with_optionals }.of(std::slice::from_ref(clause))
+    }
+
+    /// The schema can rule out a second meaning, so nothing is rejected without it. It never changes the meaning.
+    fn rejects_ambiguity(self) -> bool {
+        self.shapes.is_some()
+    }
+}
+
+/// Completes the clauses that have been taken out of `query`.
 struct Resolver<'q> {
-    vars: &'q mut Vec<Var>,
+    query: &'q mut Query,
+    shapes: Option<&'q [InputShape]>,
+    inputs: VarSet,
+    results: VarSet,
     binding_params: Vec<Vec<bool>>,
+    departures: &'q mut Vec<Departure>,
 }
 
 impl Resolver<'_> {
     /// Returns the variables that are bound after `clauses`.
     fn conjunction(&mut self, clauses: &mut [Clause], outer: &Scope) -> Result<VarSet, Error> {
         let mut scope = outer.clone();
-        scope.bound.join(&self.binders(false).of(clauses));
-        let (mut optionals, others): (Vec<usize>, Vec<usize>) =
-            (0..clauses.len()).partition(|at| has_optional(&clauses[*at]));
-        while !optionals.is_empty() {
-            // One `optional` can join on the output of another.
-            let has_key = |at: &usize| free(&clauses[*at..=*at]).iter().any(|var| scope.bound.has(*var));
-            let at = optionals.remove(optionals.iter().position(has_key).unwrap_or(0));
-            self.clause(&mut clauses[at], &scope)?;
-            scope.bound.join(&self.binders(true).of(&clauses[at..=at]));
+        scope.bound.join(&Binders { params: &self.binding_params, with_optionals: false }.of(clauses));
+        let owned = self.outputs(clauses, &outer.bound)?;
+        owned.iter().for_each(|outputs| scope.bound.join(outputs));
+        let mut owned = owned.into_iter();
+        for clause in clauses {
+            match has_optional(clause).then(|| owned.next()).flatten() {
+                Some(outputs) => {
+                    self.clause(clause, &Scope { bound: scope.bound.without(&outputs), ..scope.clone() })?
+                }
+                None => self.clause(clause, &scope)?,
+            }
         }
-        others.into_iter().try_for_each(|at| self.clause(&mut clauses[at], &scope))?;
         Ok(scope.bound)
     }
 
-    fn binders(&self, with_optionals: bool) -> Binders<'_> {
-        Binders { params: &self.binding_params, with_optionals }
+    /// The variables that each of `clauses` with an `optional` binds for the others.
+    fn outputs(&mut self, clauses: &[Clause], outer: &VarSet) -> Result<Vec<VarSet>, Error> {
+        if !clauses.iter().any(has_optional) {
+            return Ok(Vec::new());
+        }
+        let mut conjunction = Conjunction::new(self.catalog(), clauses, outer);
+        let mut owned = conjunction.owners()?;
+        let mut departures = Vec::from_iter(conjunction.departure_of_owners(&owned));
+        conjunction.add_tested_outputs(&mut owned, &mut departures)?;
+        self.departures.append(&mut departures);
+        Ok(owned)
+    }
+
+    fn catalog(&self) -> Catalog<'_> {
+        let Resolver { query, shapes, inputs, results, binding_params, .. } = self;
+        Catalog { query, shapes: *shapes, inputs, results, binding_params }
     }
 
     fn clause(&mut self, clause: &mut Clause, scope: &Scope) -> Result<(), Error> {
@@ -190,7 +299,8 @@ impl Resolver<'_> {
             Err(Error::new(Code::InvalidClause, message).at(optional.at.0).hint(hint))
         };
         if outputs.is_empty() {
-            let hint = "a pattern that continues from an optional value belongs inside the optional";
+            let hint = "to keep the rows without a match, move the clauses that continue from an optional value into \
+                        the optional; to drop them, write its clauses without optional";
             return invalid("the optional has no effect, because other clauses bind all its variables", hint);
         }
         if keys.is_empty() && scope.is_in_rule {
@@ -210,8 +320,9 @@ impl Resolver<'_> {
         self.conjunction(&mut body, &inner)?;
         let (shared, locals): (Vec<VarId>, Vec<VarId>) =
             free(&body).into_iter().partition(|var| inner.bound.has(*var));
-        let first = self.vars.len();
-        locals.iter().for_each(|var| self.vars.push(self.vars[var.0 as usize].clone()));
+        let vars = &mut self.query.vars;
+        let first = vars.len();
+        locals.iter().for_each(|var| vars.push(vars[var.0 as usize].clone()));
         rename(&mut body, &|var| {
             *var = locals.iter().position(|local| local == var).map_or(*var, |at| VarId((first + at) as u32));
         });

@@ -4,7 +4,7 @@
 
 use annals_edn::{Code, Error};
 
-use super::{Lowering, Scope};
+use super::{Lowering, Scope, local_inputs};
 use crate::functions::Function;
 use crate::plan::logical::{Conjunction, Fixed, InputPattern, Node};
 use crate::syntax::ast::{Binding, Clause, GivenClause, Input, Or};
@@ -18,7 +18,11 @@ impl Lowering<'_> {
         for (input, form) in self.query.inputs.iter().enumerate() {
             let Input::Binding(binding, _) = form else { continue };
             let is_optional = optional.contains(&input);
-            self.guards.extend(binding.vars().filter(|_| is_optional).map(|var| (var, !is_nil(input))));
+            // A slot of a tuple can be nil although its input is not.
+            let is_known = is_nil(input) || matches!(binding, Binding::Scalar(_) | Binding::Collection(_));
+            if is_optional && is_known {
+                self.guards.extend(binding.vars().map(|var| (var, !is_nil(input))));
+            }
             match binding {
                 _ if is_optional && is_nil(input) => {
                     binding.vars().for_each(|var| self.fix(var, Fixed::Absent(input), &mut nodes));
@@ -34,6 +38,18 @@ impl Lowering<'_> {
             }
         }
         nodes
+    }
+
+    /// Moves the inputs at the indexes `local` out of `nodes`, unless the result needs them.
+    pub(super) fn take_local_inputs(&mut self, nodes: &mut Conjunction, local: &[usize]) {
+        for input in local {
+            let is_it = |node: &Node| matches!(node, Node::Rows(rows) if rows.input == *input);
+            let Some(at) = nodes.iter().position(is_it) else { continue };
+            let is_returned = self.query.basis().iter().any(|var| nodes[at].vars().has(*var));
+            if !is_returned && let Node::Rows(rows) = nodes.remove(at) {
+                self.local_inputs.push(rows);
+            }
+        }
     }
 
     fn tuple_input(&mut self, input: usize, slots: &[Option<VarId>], nodes: &mut Conjunction) {
@@ -77,6 +93,10 @@ impl Lowering<'_> {
     ) -> Result<(), Error> {
         let is_absent = vec![Clause::Predicate(implied_call(Function::IS_ABSENT, [given.guard], given.at))];
         let guard = self.var(given.guard, &mut scope.names, scope.open);
+        if self.local_inputs.iter().any(|input| input.vars().any(|var| var == guard)) {
+            let is_present = self.call(&implied_call(Function::IS_PRESENT, [given.guard], given.at), scope);
+            out.push(local_inputs::marker(is_present));
+        }
         let clauses = match self.guards.get(&self.plain(guard)) {
             Some(true) => &given.clauses,
             Some(false) => &is_absent,

@@ -35,7 +35,7 @@ impl Search<'_, '_> {
         out: &VarSet,
     ) -> Result<(), Error> {
         let BuiltPipeline { pipeline, rows: distinct } = built;
-        for (at, Stage { rows, window, result, origin, nodes }) in stages.iter().enumerate() {
+        for (at, Stage { rows, tie_order, window, result, origin, nodes }) in stages.iter().enumerate() {
             let (rows, result) = (rows.without(&self.fixed), *result);
             let out = stages.get(at + 1).map_or(out, |next| &next.rows);
             let mut keep = out.clone();
@@ -46,7 +46,7 @@ impl Search<'_, '_> {
             let step = WindowStep {
                 window: window.clone(),
                 result,
-                rows: rows.iter().collect(),
+                rows: tie_order.iter().copied().filter(|var| rows.has(*var)).collect(),
                 is_distinct,
                 last_rank,
             };

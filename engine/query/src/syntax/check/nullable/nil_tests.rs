@@ -4,12 +4,14 @@
 
 use super::{Analysis, arguments, matched, stages};
 use crate::syntax::ast::{At, Clause, Input, OptionalClause, Query, VarId};
+use crate::syntax::check::Departure;
 use crate::syntax::constructs::is_present;
 use crate::values::variable::VarSet;
 
 /// Adds the tests for nil to `query`.
-pub(in crate::syntax::check) fn add_tests(query: &mut Query) {
+pub(in crate::syntax::check) fn add_tests(query: &mut Query, departures: &mut Vec<Departure>) {
     let Some(analysis) = Analysis::of(query) else { return };
+    departures.extend(analysis.departure());
     let mut bodies = Vec::new();
     for (number, rule) in query.rules.iter().enumerate() {
         for branch in &rule.branches {
