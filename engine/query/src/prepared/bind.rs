@@ -134,6 +134,12 @@ fn bound<'a>(
     let is_empty = |input: &Arc<InputRows>| input.rows == 0 && !sketch;
     binder.check_blanks()?;
     let nothing = !has_result || inputs.iter().flatten().any(is_empty);
+    for rows in &logic.local_inputs {
+        if inputs[rows.input].is_none() {
+            let found = binder.rows(rows).map_err(|error| binder.at_input(error, rows.input));
+            inputs[rows.input] = Some(Arc::new(found?));
+        }
+    }
     Ok(BoundArguments { sources, fixed, inputs, nothing, fallback: false })
 }
 

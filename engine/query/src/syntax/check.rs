@@ -10,6 +10,7 @@ mod calls;
 mod canonical;
 mod components;
 mod given;
+mod local_inputs;
 mod mistakes;
 mod multiplicity;
 pub(crate) mod nullable;
@@ -20,6 +21,7 @@ mod tests;
 
 pub(crate) use arguments::span;
 pub(crate) use calls::visit;
+pub(crate) use scopes::tie_order;
 
 use std::sync::Arc;
 
@@ -51,6 +53,8 @@ pub struct CheckedQuery {
     /// The sort keys that apply after `order_by`: all basis variables (see [`Query::basis`]), entities first
     /// (tests/conformance/annals/order.edn). `column` is an index into the basis.
     pub canonical: Vec<OrderKey>,
+    /// The indexes of the collections and relations that only `given` and `optional` clauses use.
+    pub local_inputs: Vec<usize>,
     /// for each source, whether it is a database
     pub databases: Vec<bool>,
     /// The parts of its own text and its rules for which 0.3.0 can give another result.
@@ -115,15 +119,16 @@ pub(crate) fn check_for_views(
     components::find(&mut query)?;
     arguments::check_sources(&query, &databases)?;
     let mut departures = Vec::new();
-    scopes::resolve(&mut query, &mut departures)?;
+    scopes::check(&mut query, inputs, &mut departures)?;
     safety::check(&query, &databases, recent)?;
+    let local_inputs = local_inputs::find(&query);
     if query.dialect == Dialect::Native {
         mistakes::check(&mut query, inputs, &mut departures)?;
         multiplicity::resolve(&mut query, inputs, &mut departures)?;
     }
-    nullable::add_tests(&mut query);
+    nullable::add_tests(&mut query, &mut departures);
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);
     let identifiers = given::constants(&query, &databases, inputs);
-    Ok(CheckedQuery { query, given, identifiers, canonical, databases, departures })
+    Ok(CheckedQuery { query, given, identifiers, canonical, local_inputs, databases, departures })
 }
