@@ -227,8 +227,8 @@ impl Prepared {
 
 /// `query` with the inputs at `varying` as one relation, whose columns come first in the result.
 fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<Query> {
-    // The random seed depends on all arguments, and a window on all rows, so batching would change the result.
-    if query.find.elements.iter().any(is_random) || query.has_windows() {
+    // The random seed depends on all arguments, so batching would change the result.
+    if query.find.elements.iter().any(is_random) {
         return None;
     }
     let var = |at: &usize| match query.inputs.get(*at) {
@@ -238,6 +238,11 @@ fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<
     let mut slots: Vec<VarId> = varying.iter().map(var).collect::<Option<_>>()?;
     let vars =
         if scaled.is_empty() { slots.clone() } else { vec![keep_scales(&mut query, &mut slots, scaled)] };
+    for clause in &mut query.clauses {
+        if let Clause::Window(over) = clause {
+            over.window.partition.extend(&vars);
+        }
+    }
     let mut rows = Some(Binding::Relation(slots.into_iter().map(Some).collect()));
     for at in varying {
         if let Input::Binding(binding, _) = &mut query.inputs[*at] {

@@ -29,6 +29,7 @@ pub(super) fn join_alike(
     }
     let mut places = Vec::new();
     add_places(&logic.main, &mut places);
+    logic.stages.iter().for_each(|stage| add_places(&stage.nodes, &mut places));
     questions.iter().enumerate().all(|(slot, questions)| {
         let is_resolved = |var: VarId| rows.resolved.iter().any(|(of, _, twin)| (*of, *twin) == (slot, var));
         let is_it = |var: VarId| rows.slots.get(slot) == Some(&Some(var)) || is_resolved(var);
@@ -39,8 +40,7 @@ pub(super) fn join_alike(
 
 /// True if a clause other than `input` could bind `var`, possibly to a decimal of another scale.
 fn is_bound_elsewhere(logic: &LogicalPlan, input: usize, var: VarId) -> bool {
-    let mut others =
-        logic.main.iter().filter(|node| !matches!(node, Node::Rows(rows) if rows.input == input));
+    let mut others = logic.nodes().filter(|node| !matches!(node, Node::Rows(rows) if rows.input == input));
     others.any(|node| node.vars().has(var) && !node.needs().has(var))
 }
 
