@@ -59,6 +59,16 @@ impl WindowRows {
         sort::candidates_of_groups(&all.cols[key.column], key, partitions, usize::try_from(last).ok()?)
     }
 
+    /// One row of each partition, if its rows are the same in the variables to `keep`. A result such as a set is then not
+    /// hashed and compared for every row.
+    fn one_row_each(&self, all: &DataFrame, sorted: &SortedPartitions, keep: &VarSet) -> Option<Vec<u32>> {
+        let WindowStep { window, rows, .. } = &*self.step;
+        let is_same = |var: &VarId| window.partition.contains(var) && !all.col(*var).may_have_decimals();
+        let has_one_result = !window.function.breaks_ties() && !window.function.reads_ties();
+        (has_one_result && rows.iter().all(|var| !keep.has(*var) || is_same(var)))
+            .then(|| sorted.partitions.iter().map(|end| sorted.order[*end as usize - 1]).collect())
+    }
+
     /// Sorts the rows. The column of the result temporarily holds `ids`, the number of each row's partition.
     fn sorted(&self, all: &mut DataFrame, ids: &[u32], check: Check<'_>) -> Result<SortedPartitions, Error> {
         let WindowStep { window, result, .. } = &*self.step;
@@ -125,6 +135,9 @@ impl BatchOperator for WindowRows {
         let reserve = |more: usize| run.budget.check_bytes(bytes + more);
         let results = step.window.function.evaluate(values, &sorted, (&check, &reserve))?;
         all.set(step.result, results);
+        if let Some(rows) = self.one_row_each(&all, &sorted, keep) {
+            return paced::gather(run.budget, &all, &rows, keep);
+        }
         all.keep(keep);
         Ok(all)
     }

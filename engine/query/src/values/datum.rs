@@ -133,6 +133,8 @@ impl Datum {
         match (self, other) {
             (Datum::Value(x), Datum::Value(y)) => x.cmp_index(y),
             (Datum::Char(x), Datum::Char(y)) => x.cmp(y),
+            // A window shares one set between the rows of a partition.
+            (Datum::Set(x), Datum::Set(y)) if Arc::ptr_eq(x, y) => Ordering::Equal,
             (Datum::Set(x), Datum::Set(y)) => cmp_items(x, y),
             (Datum::Map(x), Datum::Map(y)) => cmp_entries(x, y),
             (Datum::Regex(x), Datum::Regex(y)) => x.cmp(y),
