@@ -174,6 +174,7 @@ fn inner(step: &Step) -> Vec<(String, &Pipeline, VarSet)> {
     let seeded = |vars: &[VarId], seed: VarId| vars.iter().copied().chain([seed]).collect::<VarSet>();
     match &step.kind {
         StepKind::Hash(hash) => vec![("built from".to_owned(), &hash.build, VarSet::default())],
+        StepKind::Conditions(step) => vec![("built from".to_owned(), &step.join.build, VarSet::default())],
         StepKind::Not(not) => vec![("without".to_owned(), &not.body, seeded(&not.join, not.seed))],
         StepKind::Extremum(step) => {
             let label = if step.wanted { "with" } else { "without" };

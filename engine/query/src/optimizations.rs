@@ -19,6 +19,8 @@ macro_rules! optimizations {
 }
 
 optimizations! {
+    /// Drops the partitions of a window that a later clause rejects before the window.
+    PartitionFilters "partition-filters",
     /// Evaluates clauses with one solution when the arguments are bound.
     ConstantFolding "constant-folding",
     /// Reads the text of a search's match after the filters and the limit.
@@ -69,6 +71,10 @@ optimizations! {
     Intersections "intersections",
     /// Reads the range of an index that each row bounds.
     RangeJoin "range-join",
+    /// Evaluates a group of clauses once, and joins it by computed keys or by ranges.
+    ConditionJoin "condition-join",
+    /// Runs an `optional` whose output must be nil as a `not`.
+    NilTests "nil-tests",
     /// Sorts rows by entity before their lookups.
     SortedLookups "sorted-lookups",
     /// Removes duplicates before a step multiplies them.

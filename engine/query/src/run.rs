@@ -2,12 +2,13 @@
 //!
 //! Reading order: [`budget`] (resource limits), [`meter`] (measurements), [`context`] (shared state), [`nested`]
 //! (nested queries), [`paced`] (cancellation checks) and [`pipeline`], followed by the steps: [`lookup`], [`join`],
-//! [`row_steps`], [`exists`], [`union`], [`closure`] and [`fixpoint`]. [`resources`] are shared by all queries of a
+//! [`condition_join`], [`row_steps`], [`exists`], [`union`], [`left_join`], [`closure`] and [`fixpoint`]. [`resources`] are shared by all queries of a
 //! process. [`parallel`] distributes one query across cores, using [`shared_tables`] and [`crew_memory`].
 
 mod adjacency_lists;
 pub(crate) mod budget;
 pub(crate) mod closure;
+mod condition_join;
 pub(crate) mod context;
 mod crew_memory;
 pub(crate) mod exists;
@@ -15,6 +16,7 @@ mod failures;
 pub(crate) mod fixpoint;
 pub(crate) mod intersection;
 pub(crate) mod join;
+mod left_join;
 pub(crate) mod lookup;
 pub(crate) mod meter;
 pub(crate) mod nested;

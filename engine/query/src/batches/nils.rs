@@ -81,6 +81,50 @@ pub(crate) fn gather_or(col: &FrameColumn, rows: &[u32], default: &Datum) -> Fra
     }
 }
 
+/// A column of `count` rows that has `values` in its `rows`, which ascend, and nil in the others.
+pub(crate) fn spread(
+    values: FrameColumn,
+    rows: impl ExactSizeIterator<Item = usize>,
+    count: usize,
+) -> FrameColumn {
+    let present = rows.len();
+    if present == count && values.is_data() {
+        return values;
+    }
+    let mut places = vec![NONE; count];
+    rows.zip(0..).for_each(|(row, place)| places[row] = place);
+    match is_typed(&values) && present > 0 {
+        true => FrameColumn::Optional(Box::new(OptionalColumn { values, count: present as u32, places })),
+        false => gather_or(&values, &places, &Datum::Nil),
+    }
+}
+
+/// The `rows` of `col`, which ascend. It copies all values at once if they are exactly the rows that are not nil.
+pub(crate) fn only_rows(col: &FrameColumn, rows: &[u32]) -> FrameColumn {
+    match col {
+        FrameColumn::Optional(optional)
+            if optional.count as usize == rows.len()
+                && rows.iter().all(|row| optional.places[*row as usize] != NONE) =>
+        {
+            optional.values.clone()
+        }
+        _ => col.gather(rows),
+    }
+}
+
+/// `col`, whose values are typed, with `default` in place of nil.
+pub(crate) fn filled(col: &FrameColumn, default: &Datum) -> FrameColumn {
+    let FrameColumn::Optional(optional) = col else { return col.clone() };
+    let mut values = optional.values.clone();
+    append_col(
+        &mut values,
+        optional.count as usize,
+        packed(DatumColumn::from_data(vec![default.clone()])),
+        1,
+    );
+    values.gather(&Vec::from_iter(optional.places.iter().map(|place| optional.count.min(*place))))
+}
+
 /// Whether `col` has a stored value in each row.
 pub(super) fn is_typed(col: &FrameColumn) -> bool {
     matches!(col, FrameColumn::Data(DatumColumn::Stored(_)) | FrameColumn::Decimals(_))

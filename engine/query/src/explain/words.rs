@@ -11,7 +11,8 @@ use crate::plan::logical::TableDelta;
 use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};
 use crate::plan::steps::{
-    BindStep, ExtremumStep, LookupBy, ScanMethod, ScanPattern, ScanStep, Step, StepKind,
+    BindStep, Condition, ConditionStep, ExtremumStep, LookupBy, ScanMethod, ScanPattern, ScanStep, Step,
+    StepKind,
 };
 use crate::syntax::ast::Query;
 use crate::syntax::clause_text::{constant, joined};
@@ -150,6 +151,7 @@ impl<'a> VariableNames<'a> {
                 true => "hash join without keys (cross product)".to_owned(),
                 false => format!("hash join on {}", self.list(&hash.keys)),
             },
+            StepKind::Conditions(step) => self.conditions(step),
             StepKind::Same(x, y) => format!("same {} {}", self.of(*x), self.of(*y)),
             StepKind::Filter(call) => format!("filter {}", self.call(call)),
             StepKind::Bind(bind) => self.bind(bind),
@@ -190,6 +192,16 @@ impl<'a> VariableNames<'a> {
                 format!("{part} of table {} {}", table.table, self.list(&table.args))
             }
         }
+    }
+
+    fn conditions(&self, ConditionStep { join, conditions, .. }: &ConditionStep) -> String {
+        let text =
+            |sign: &str, pair: &Condition| format!("{} {sign} {}", self.of(pair.inner), self.of(pair.outer));
+        let mut parts = self.all(join.keys.iter().copied());
+        parts.extend(conditions.equal.iter().map(|pair| text("=", pair)));
+        parts.extend(conditions.at_most.iter().map(|pair| text("<=", pair)));
+        parts.extend(conditions.at_least.iter().map(|pair| text(">=", pair)));
+        format!("condition join on {}", parts.join(" and "))
     }
 
     fn scan(&self, scan: &ScanStep) -> String {
@@ -293,6 +305,9 @@ impl<'a> VariableNames<'a> {
             StepKind::Lookup(lookup) => self.all([lookup.key]),
             StepKind::Intersect(edges) => self.all(edges.sides.iter().map(|side| side.key)),
             StepKind::Hash(hash) => self.all(hash.keys.iter().copied()),
+            StepKind::Conditions(step) => {
+                self.all(step.join.keys.iter().copied().chain(step.conditions.iter().map(|pair| pair.outer)))
+            }
             StepKind::Not(not) => self.all(not.join.iter().copied()),
             StepKind::Extremum(step) => self.all(step.join.iter().copied().chain(step.test.outers())),
             StepKind::Exists(exists) => self.all(exists.join.iter().copied()),
@@ -333,6 +348,7 @@ fn vars(kind: &StepKind) -> Vec<VarId> {
         StepKind::Range(range) => range.pattern.vars().collect(),
         StepKind::Rows(rows) => rows.slots.iter().flatten().copied().collect(),
         StepKind::Hash(hash) => hash.keys.iter().chain(&hash.outs).copied().collect(),
+        StepKind::Conditions(step) => step.join.outs.clone(),
         StepKind::Same(x, y) => vec![*x, *y],
         StepKind::Bind(bind) => bind.binding.vars().collect(),
         StepKind::Union(union) | StepKind::Optional(union, _) => union.outs.clone(),
@@ -365,6 +381,7 @@ pub(crate) fn kind(kind: &StepKind) -> &'static str {
         StepKind::Range(_) => "range-join",
         StepKind::Rows(_) => "input",
         StepKind::Hash(_) => "hash-join",
+        StepKind::Conditions(_) => "condition-join",
         StepKind::Same(..) => "same",
         StepKind::Filter(_) => "filter",
         StepKind::Bind(bind) if bind.call.search().is_some() => "search",

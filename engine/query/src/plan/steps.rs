@@ -120,6 +120,8 @@ pub(crate) enum StepKind {
     Rows(Arc<InputPattern>),
     /// joins with the rows of another pipeline on their common variables
     Hash(Arc<HashStep>),
+    /// joins with the rows of another pipeline that may satisfy some conditions
+    Conditions(Arc<ConditionStep>),
     /// keeps rows in which both are identical, or binds one to the value of the other
     Same(VarId, VarId),
     /// keeps rows for which a predicate holds
@@ -140,7 +142,7 @@ pub(crate) enum StepKind {
     Extremum(Arc<ExtremumStep>),
     /// joins with the union of the branches
     Union(Arc<UnionStep>),
-    /// joins with the solutions of its one branch, or else with nil; if there are variables, only where one of them is nil
+    /// joins with the solutions of its branch, if it has one, or else with nil; if there are variables, only where one of them is nil
     Optional(Arc<UnionStep>, Arc<[VarId]>),
     /// binds the result of a window, once it has all rows
     Window(Arc<WindowStep>),
@@ -298,6 +300,42 @@ pub(crate) struct HashStep {
     pub outs: Vec<VarId>,
 }
 
+/// A join on computed keys or on ranges. Later steps apply its conditions, so it may let other rows through.
+#[derive(Clone, Debug)]
+pub(crate) struct ConditionStep {
+    /// the build side, and the keys that must be identical
+    pub join: HashStep,
+    pub conditions: Conditions,
+    /// only the conditions read the variables that it adds, so one match is enough
+    pub is_test: bool,
+}
+
+/// The predicates between the two sides of a join.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Conditions {
+    /// both values are identical, or `=`
+    pub equal: Vec<Condition>,
+    /// the inner value is at most the outer one
+    pub at_most: Option<Condition>,
+    /// the inner value is at least the outer one
+    pub at_least: Option<Condition>,
+    /// those two stand for `==`, which fails for any value but a number
+    pub needs_numbers: bool,
+}
+
+/// A variable of the build side, and one of the input rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Condition {
+    pub inner: VarId,
+    pub outer: VarId,
+}
+
+impl Conditions {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Condition> {
+        self.equal.iter().copied().chain(self.at_most).chain(self.at_least)
+    }
+}
+
 /// An anti-join: the body runs on the distinct join values.
 #[derive(Clone, Debug)]
 pub(crate) struct NotStep {
@@ -307,6 +345,8 @@ pub(crate) struct NotStep {
     pub seed: VarId,
     /// the negated pipeline
     pub body: Pipeline,
+    /// a solution in which a call failed drops its row too, instead of marking it
+    pub ignores_failures: bool,
 }
 
 /// An anti-join or semi-join that depends only on the maximum or minimum solution. The body runs on the distinct join
@@ -349,6 +389,8 @@ pub(crate) struct UnionStep {
     pub seed: VarId,
     /// one pipeline per branch
     pub branches: Vec<Pipeline>,
+    /// the solutions of a seed are distinct on `outs`
+    pub is_distinct: bool,
 }
 
 /// A window over the distinct bindings of `rows`.

@@ -52,6 +52,8 @@ struct ExistsRequest<'q> {
     enough: bool,
     /// true to keep the rows that have a solution, false to keep the others
     wanted: bool,
+    /// a solution counts although a call failed in it
+    ignores_failures: bool,
 }
 
 /// The state of an existence test across batches.
@@ -163,7 +165,8 @@ fn solve(
             let ids = seeds_of(&solved, asked.seed)?;
             for row in 0..solved.rows {
                 let known = &mut found[ids.get(row) as usize];
-                let now = known.and(solved.marks.get(row).copied().unwrap_or(SOUND), asked.enough);
+                let mark = solved.marks.get(row).copied().filter(|_| !asked.ignores_failures);
+                let now = known.and(mark.unwrap_or(SOUND), asked.enough);
                 open -= usize::from(asked.enough && now == SolutionFound::Something && *known != now);
                 *known = now;
             }
@@ -191,8 +194,9 @@ impl AntiJoin {
 
 impl BatchOperator for AntiJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let (not, bodies) = (&*self.not, std::slice::from_ref(&self.not.body));
-        let asked = ExistsRequest { bodies, join: &not.join, seed: not.seed, enough: true, wanted: false };
+        let NotStep { ref join, seed, ref body, ignores_failures } = *self.not;
+        let bodies = std::slice::from_ref(body);
+        let asked = ExistsRequest { bodies, join, seed, enough: true, wanted: false, ignores_failures };
         self.test.apply(run, asked, frame, keep)
     }
 
@@ -219,7 +223,7 @@ impl BatchOperator for SemiJoin {
         let ExistsStep { join, seed, bodies, sure, .. } = &*self.exists;
         self.test.apply(
             run,
-            ExistsRequest { bodies, join, seed: *seed, enough: *sure, wanted: true },
+            ExistsRequest { bodies, join, seed: *seed, enough: *sure, wanted: true, ignores_failures: false },
             frame,
             keep,
         )

@@ -46,6 +46,13 @@ impl RowFailures {
         })
     }
 
+    /// The arguments with which [`RowFailures::add`] gives a row of another context a mark of the same rank.
+    pub(crate) fn failure(&self, mark: u32) -> (u32, Error) {
+        let rank = mark >> RANK_SHIFT;
+        let call = if rank <= MAX_RANK / 2 { rank } else { u32::MAX - (MAX_RANK - rank) };
+        (call, self.error(mark))
+    }
+
     /// The error of the rows with `mark`.
     pub(crate) fn error(&self, mark: u32) -> Error {
         self.0

@@ -20,18 +20,20 @@ use crate::functions::Function;
 use crate::plan::steps::{Pipeline, Step, StepKind};
 use crate::run::budget::{Budget, STEP};
 use crate::run::closure::ClosureJoin;
+use crate::run::condition_join::ConditionJoin;
 use crate::run::context::Execution;
 use crate::run::exists::extremum::ExtremumJoin;
 use crate::run::exists::{AntiJoin, SemiJoin};
 use crate::run::fixpoint::FixpointJoin;
 use crate::run::intersection::IntersectJoin;
 use crate::run::join::{HashJoin, InputJoin, TableJoin};
+use crate::run::left_join::LeftJoin;
 use crate::run::lookup::LookupJoin;
 use crate::run::paced::GatheredRows;
 use crate::run::range_join::RangeJoin;
 use crate::run::reorder::{FirstRows, SortByEntity};
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
-use crate::run::union::{LeftJoin, UnionJoin};
+use crate::run::union::UnionJoin;
 use crate::run::window::WindowRows;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
@@ -442,6 +444,7 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
         StepKind::Range(range) => Box::new(RangeJoin::new(range.clone())),
         StepKind::Rows(input) => Box::new(InputJoin::new(input.clone())),
         StepKind::Hash(hash) => Box::new(HashJoin::new(step.id, hash.clone())),
+        StepKind::Conditions(join) => Box::new(ConditionJoin::new(step.id, join.clone())),
         StepKind::Table(read) => Box::new(TableJoin::new(read.clone())),
         StepKind::Same(x, y) => Box::new(UnifyVariables::new(*x, *y)),
         StepKind::Filter(call) => Box::new(FilterRows::new(call.clone())),

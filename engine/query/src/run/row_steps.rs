@@ -1,5 +1,6 @@
 //! Steps that use only the values already in a row: equalities, predicates, functions and deduplication.
 
+mod columns;
 mod search;
 mod subquery;
 
@@ -362,9 +363,8 @@ fn vectorized(run: Execution<'_, '_>, call: &Call, frame: &DataFrame) -> Result<
         return CallableRows::new(call, frame)
             .with(run.context, frame, |operands, _| get_else_column(operands));
     }
-    Ok(typed(call, frame)
-        .and_then(|args| call.function.eval_kernel(&args, frame.rows))
-        .map(FrameColumn::from))
+    let results = typed(call, frame).and_then(|args| call.function.eval_kernel(&args, frame.rows));
+    Ok(results.map(FrameColumn::from).or_else(|| columns::evaluate(call, frame)))
 }
 
 /// Adds `columns` to the `rows` of `frame`. If a variable is already bound, keeps only the rows with the same value.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
+use crate::run::condition_join::SharedBuildSide;
 use crate::run::intersection::adjacency::KeyedLists;
 use crate::run::join::JoinTable;
 use crate::run::lookup::strategy::SharedLookup;
@@ -15,6 +16,8 @@ use crate::run::lookup::strategy::SharedLookup;
 pub(crate) struct SharedTables {
     /// the build sides of hash joins
     pub joins: BuiltOnce<JoinTable>,
+    /// the build sides of joins by conditions
+    pub conditions: BuiltOnce<SharedBuildSide>,
     /// the matches of full-text searches
     pub searches: BuiltOnce<JoinTable>,
     /// the progress and the tables of large lookups

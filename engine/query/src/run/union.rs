@@ -1,21 +1,19 @@
-//! The `or` and `optional` steps, and the deduplicated seed rows on which nested pipelines run.
+//! The `or` step, and the deduplicated seed rows on which nested pipelines run.
 
 use std::sync::Arc;
 
 use annals_db::Column;
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{DataFrame, FrameColumn, is_identity, selected};
+use crate::batches::frame::{DataFrame, FrameColumn, selected};
 use crate::batches::key_table::{self, IntegerColumn, KeyTable, NONE, RowGroups};
-use crate::batches::nils::gather_or;
 use crate::batches::{identity, radix_sort};
-use crate::plan::steps::UnionStep;
+use crate::functions::Function;
+use crate::plan::steps::{StepKind, UnionStep};
 use crate::run::context::Execution;
 use crate::run::join::paired;
 use crate::run::paced::{self, RowPairs};
 use crate::run::pipeline::{BatchOperator, collect};
-use crate::run::row_steps::unify;
-use crate::values::datum::Datum;
 use crate::values::variable::{VarId, VarSet};
 
 /// The distinct values of some variables, numbered in order of first occurrence. They seed a step's nested pipelines.
@@ -147,7 +145,7 @@ impl UnionJoin {
 
 impl BatchOperator for UnionJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let (all, pairs) = solutions(run, &self.union, &frame, &[])?;
+        let (all, pairs) = Solutions::of(run, &self.union, &frame)?.pairs(run, &self.union, &[])?;
         paired(run, &frame, &all, &pairs, &self.union.outs, keep)
     }
 
@@ -156,105 +154,88 @@ impl BatchOperator for UnionJoin {
     }
 }
 
-/// A join that keeps the rows without a match, with nil for its outputs.
-pub(crate) struct LeftJoin {
-    body: Arc<UnionStep>,
-    /// if there are any, a row without a match is kept only if one of these is nil
-    nil_keys: Arc<[VarId]>,
+/// The solutions of the branches of a step for one batch.
+pub(super) struct Solutions {
+    pub all: DataFrame,
+    /// the seed of each row of the batch; `None` if each row is its own seed
+    pub of_row: Option<Vec<u32>>,
+    seed_count: usize,
 }
 
-impl LeftJoin {
-    /// Creates the operator for an optional step.
-    pub(crate) fn new(body: Arc<UnionStep>, nil_keys: Arc<[VarId]>) -> LeftJoin {
-        LeftJoin { body, nil_keys }
-    }
-}
-
-impl BatchOperator for LeftJoin {
-    fn apply(
-        &mut self,
+impl Solutions {
+    /// Runs the branches of `union` for the rows of `frame`.
+    pub(super) fn of(
         run: Execution<'_, '_>,
-        mut frame: DataFrame,
-        keep: &VarSet,
-    ) -> Result<DataFrame, Error> {
-        if self.body.outs.is_empty() && self.nil_keys.is_empty() {
-            frame.keep(keep);
-            return Ok(frame);
-        }
-        let (all, RowPairs { mut left, mut right, .. }) = solutions(run, &self.body, &frame, &[NONE])?;
-        if !self.nil_keys.is_empty() {
-            let has_nil =
-                |row: u32| self.nil_keys.iter().any(|var| frame.col(*var).get(row as usize) == Datum::Nil);
-            (left, right) =
-                left.into_iter().zip(right).filter(|(row, found)| *found != NONE || has_nil(*row)).unzip();
-        }
-        paced::check_copies(run.budget, &all, right.len())?;
-        let column = |var: &VarId| (*var, gather_or(all.col(*var), &right, &Datum::Nil));
-        let columns = self.body.outs.iter().map(column).collect();
-        let needed = keep.iter().chain(self.body.outs.iter().copied()).collect();
-        let mut joined = if left.len() == frame.rows && is_identity(&left) {
-            frame
+        union: &UnionStep,
+        frame: &DataFrame,
+    ) -> Result<Solutions, Error> {
+        let mut keys = CorrelationKeys::new(&union.bound, union.seed);
+        let (of_row, seeds) = if keys.ascending(frame).is_some() || is_cheaper_than_hashing(union) {
+            (None, Some(keys.each_row(run, frame)))
         } else {
-            paced::gather(run.budget, &frame, &left, &needed)?
+            keys.number(run, frame).map(|(of_row, seeds)| (Some(of_row), seeds))?
         };
-        for (row, solution) in right.iter().enumerate().filter(|_| !all.marks.is_empty()) {
-            all.marks.get(*solution as usize).into_iter().for_each(|mark| joined.mark(row, *mark));
+        let mut seeds = seeds.unwrap_or_else(|| DataFrame::empty(frame.cols.len()));
+        let seed_count = seeds.rows;
+        let outs = union.outs.iter().copied().chain([union.seed]).collect();
+        let mut all = DataFrame::empty(frame.cols.len());
+        for (at, branch) in union.branches.iter().enumerate() {
+            let is_last = at + 1 == union.branches.len();
+            let seeds =
+                if is_last { std::mem::replace(&mut seeds, DataFrame::empty(0)) } else { seeds.clone() };
+            let mut found = collect(run, branch, seeds)?;
+            if found.rows > 0 {
+                spread_outs(&mut found, &outs);
+                all.append(found);
+            }
         }
-        // A rule can have an output that its caller has bound already.
-        let rows = Vec::from_iter(0..joined.rows as u32);
-        let joined = unify(run, joined, &rows, columns, keep)?;
-        run.budget.check_bytes(joined.bytes()).map(|()| joined)
+        Ok(Solutions { all, of_row, seed_count })
     }
 
-    fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
-        (self.body.bound.clone(), self.body.outs.clone())
+    /// The distinct solutions, and their pairs with the rows of the batch. A row that has none is paired with `unmatched`
+    /// instead.
+    pub(super) fn pairs(
+        self,
+        run: Execution<'_, '_>,
+        union: &UnionStep,
+        unmatched: &[u32],
+    ) -> Result<(DataFrame, RowPairs), Error> {
+        let Solutions { mut all, of_row, seed_count } = self;
+        let of_row = of_row.unwrap_or_else(|| (0..seed_count as u32).collect());
+        if let Some(only) = only_rows(seeds_of(&all, union.seed)?, all.rows, seed_count) {
+            let left =
+                selected(of_row.iter().map(|seed| only[*seed as usize] != NONE || !unmatched.is_empty()));
+            let right = left.iter().map(|row| only[of_row[*row as usize] as usize]).collect();
+            return Ok((all, RowPairs { left, right, ..RowPairs::default() }));
+        }
+        if !union.is_distinct {
+            let vars = [&[union.seed], &union.outs[..]].concat();
+            let rows =
+                paced::unseen(run.budget, &mut KeyTable::new(vars.len()), &all.all_bound(&vars)?, &all)?;
+            all = paced::gather(run.budget, &all, &rows, &vars.into_iter().collect())?;
+        }
+        run.budget.check_bytes(all.bytes())?;
+        let seeds = seeds_of(&all, union.seed)?;
+        let ids: Vec<u32> = (0..all.rows).map(|row| seeds.get(row) as u32).collect();
+        let groups = RowGroups::new(&ids, seed_count, &run.budget.pace())?;
+        let mut pairs = RowPairs::default();
+        for (row, seed) in of_row.iter().enumerate() {
+            let matches = groups.of(*seed);
+            pairs.add(run.budget, row as u32, if matches.is_empty() { unmatched } else { matches })?;
+        }
+        Ok((all, pairs))
     }
 }
 
-/// The distinct solutions of the branches, and their pairs with the rows of `frame`. A row that has none is paired with
-/// `unmatched` instead.
-fn solutions(
-    run: Execution<'_, '_>,
-    union: &UnionStep,
-    frame: &DataFrame,
-    unmatched: &[u32],
-) -> Result<(DataFrame, RowPairs), Error> {
-    let mut keys = CorrelationKeys::new(&union.bound, union.seed);
-    let (of_row, seeds) = match keys.ascending(frame) {
-        Some(_) => ((0..frame.rows as u32).collect(), Some(keys.each_row(run, frame))),
-        None => keys.number(run, frame)?,
-    };
-    let seeds = seeds.unwrap_or_else(|| DataFrame::empty(frame.cols.len()));
-    let count = seeds.rows;
-    let mut outs: VarSet = union.outs.iter().copied().collect();
-    outs.add(union.seed);
-    let mut all = DataFrame::empty(frame.cols.len());
-    for branch in &union.branches {
-        let mut found = collect(run, branch, seeds.clone())?;
-        if found.rows > 0 {
-            spread_outs(&mut found, &outs);
-            all.append(found);
-        }
-    }
-    if let Some(only) = only_rows(seeds_of(&all, union.seed)?, all.rows, count) {
-        let left = selected(of_row.iter().map(|seed| only[*seed as usize] != NONE || !unmatched.is_empty()));
-        let right = left.iter().map(|row| only[of_row[*row as usize] as usize]).collect();
-        return Ok((all, RowPairs { left, right, ..RowPairs::default() }));
-    }
-    let mut vars = vec![union.seed];
-    vars.extend(&union.outs);
-    let rows = paced::unseen(run.budget, &mut KeyTable::new(vars.len()), &all.all_bound(&vars)?, &all)?;
-    let all = paced::gather(run.budget, &all, &rows, &outs)?;
-    run.budget.check_bytes(all.bytes())?;
-    let seeds = seeds_of(&all, union.seed)?;
-    let ids: Vec<u32> = (0..all.rows).map(|row| seeds.get(row) as u32).collect();
-    let groups = RowGroups::new(&ids, count, &run.budget.pace())?;
-    let mut pairs = RowPairs::default();
-    for (row, seed) in of_row.iter().enumerate() {
-        let matches = groups.of(*seed);
-        pairs.add(run.budget, row as u32, if matches.is_empty() { unmatched } else { matches })?;
-    }
-    Ok((all, pairs))
+/// True if `union` only does arithmetic on the values of a row, so that repeating it is faster than finding equal rows.
+fn is_cheaper_than_hashing(union: &UnionStep) -> bool {
+    let [branch] = union.branches.as_slice() else { return false };
+    !union.bound.is_empty()
+        && branch.steps.iter().all(|step| match &step.kind {
+            StepKind::Filter(call) => call.function.is_cheap() && !call.function.reads(),
+            StepKind::Bind(bind) => matches!(bind.call.function, Function::Arithmetic(_)),
+            _ => false,
+        })
 }
 
 /// The row of each of `count` seeds or [`NONE`], if no seed has several. There are then no duplicates to remove.

@@ -5,6 +5,8 @@ mod business;
 mod calls;
 mod cancel;
 mod composites;
+mod composition;
+mod condition_joins;
 mod depths;
 mod differential;
 mod disk;

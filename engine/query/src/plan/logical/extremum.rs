@@ -56,6 +56,9 @@ pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<
             .into_iter()
             .find(|(inner, outer)| !join.contains(inner) && !fixed.has(*inner) && join.contains(outer))
     };
+    if is_range_test(body, join, across) {
+        return None;
+    }
     let unequal = body.iter().enumerate().find_map(|(at, node)| match node {
         Node::Filter(Call { function: Function::NotEqual, args, .. })
             if let [CallArg::Var(x), CallArg::Var(y)] = args[..] =>
@@ -76,6 +79,23 @@ pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<
     };
     let excepting = |at| Optimization::RunnersUp.attempt(|| test_at(at, Some(unequal?)));
     (0..body.len()).find_map(|at| excepting(at).or_else(|| test_at(at, None)))
+}
+
+/// True if only comparisons in both directions connect `body` to the rows. An extremum would leave one of them to compare
+/// all pairs, whereas a join can search the range. `across` orders two variables as the inner and the outer one.
+fn is_range_test(
+    body: &[Node],
+    join: &[VarId],
+    across: impl Fn(VarId, VarId) -> Option<(VarId, VarId)>,
+) -> bool {
+    let is_upper_bound = |node: &Node| {
+        let (left, comparison, right) = comparison(node)?;
+        let (inner, _) = across(left, right)?;
+        Some(matches!(comparison, Comparison::Less | Comparison::LessOrEqual) == (inner == left))
+    };
+    let connecting = body.iter().filter(|node| join.iter().any(|var| node.vars().has(*var)));
+    let bounds: Option<Vec<bool>> = connecting.map(is_upper_bound).collect();
+    bounds.is_some_and(|bounds| bounds.contains(&true) && bounds.contains(&false))
 }
 
 fn comparison(node: &Node) -> Option<(VarId, Comparison, VarId)> {

@@ -1,6 +1,6 @@
 //! Rewrites the logical form into an equivalent one that gives the planner more to work with.
 //!
-//! Every rewrite preserves results and errors. In order: [`constants`] moves clauses with one solution to bind time,
+//! Every rewrite preserves results and errors. In order: [`partitions`] filters the rows of a window, [`constants`] moves clauses with one solution to bind time,
 //! [`searches`] defers reading strings, [`lists`] counts literal lists,
 //! [`comparisons`] normalizes spellings, [`disjunctions`] factors patterns out of
 //! an `or`, [`equality_joins`] turns equalities into joins, [`extremum`] isolates tests for a greater value,
@@ -13,6 +13,7 @@ mod constants;
 mod disjunctions;
 mod implied_bounds;
 mod lists;
+mod partitions;
 mod searches;
 
 use std::cell::Cell;
@@ -43,6 +44,7 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     let (in_composites, bounds_budget) = (VarSet::default(), Cell::new(MAX_WORK));
     let mut rewriter =
         Rewriter { logic, query, constrained, histories, fixed, optimistic, in_composites, bounds_budget };
+    rewriter.apply(Optimization::PartitionFilters, Rewriter::filter_partitions);
     rewriter.apply(Optimization::ConstantFolding, Rewriter::fold_constants);
     rewriter.apply(Optimization::SearchTexts, Rewriter::defer_texts);
     rewriter.apply(Optimization::LiteralLists, Rewriter::analyze_lists);

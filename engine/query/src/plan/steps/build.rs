@@ -1,6 +1,7 @@
 //! Converts an order of nodes to steps. Decides which variables each step keeps, where duplicates are removed, and
-//! which pipelines are nested. [`optional`] plans left joins, and [`windows`] the stages after the first.
+//! which pipelines are nested. [`conditions`] plans joins on computed keys and ranges, [`optional`] left joins, and [`windows`] the stages after the first.
 
+mod conditions;
 mod optional;
 mod windows;
 
@@ -84,6 +85,8 @@ struct PipelineDraft<'n> {
     scans_page: bool,
     /// the result depends on the order of the scan
     is_scan_ordered: bool,
+    /// the nanoseconds by which the steps are faster than their order of nodes
+    saved: f64,
 }
 
 impl Search<'_, '_> {
@@ -110,9 +113,10 @@ impl Search<'_, '_> {
             page: order.page.map(|(_, page)| page),
             scans_page: matches!(order.page, Some((PageMethod::Scan, _))),
             is_scan_ordered: order.sorted && !matches!(order.page, Some((PageMethod::Order, _))),
+            saved: 0.0,
         };
         let mut i = 0;
-        for joined in picks.chunk_by(|_, next| next.choice == AccessMethod::Side) {
+        while let Some(joined) = picks[i..].chunk_by(|_, next| next.choice == AccessMethod::Side).next() {
             let distinct = if i == 0 { f64::INFINITY } else { picks[i - 1].distinct };
             let worth_it = at.rows > FEW || joined[0].rows > VERY_MANY;
             let is_history = self.facts(&nodes[joined[0].node]) == FactRepetition::Events;
@@ -120,13 +124,17 @@ impl Search<'_, '_> {
             if distinct < at.rows || (i > 0 && worth_it && joined[0].rows > at.rows * multiplies) {
                 self.drop_repeats(&mut at, &needed[i], distinct);
             }
+            if let Some(count) = self.join_by_conditions(&mut at, &picks[i..], bounds, &needed[i..])? {
+                i += count;
+                continue;
+            }
             if let Some(key) = joined[0].sorts.filter(|_| joined.len() == 1) {
                 self.push(&mut at, StepKind::Sort(key), needed[i].clone(), 0.0, ClauseId::NONE);
             }
             i += joined.len();
             self.join(&mut at, joined, bounds, &needed[i])?;
         }
-        let pipeline = Pipeline { steps: at.steps, rows: order.rows, cost: order.cost };
+        let pipeline = Pipeline { steps: at.steps, rows: order.rows, cost: (order.cost - at.saved).max(0.0) };
         Ok(BuiltPipeline { pipeline, rows: at.distinct })
     }
 
@@ -141,6 +149,7 @@ impl Search<'_, '_> {
         let (pick, nodes) = (&picks[0], at.nodes);
         let (node, last) = (&nodes[pick.node], &picks[picks.len() - 1]);
         let kind = match picks.len() {
+            1 if let Some(nils) = self.add_anti_join(node, at, needed)? => nils,
             1 => self.kind(node, pick.choice, bounds, at, needed)?,
             _ => self.intersection(picks, at)?,
         };
@@ -256,7 +265,7 @@ impl Search<'_, '_> {
                 let by_entity = choice == AccessMethod::Lookup(LookupBy::Entity);
                 StepKind::Bind(Arc::new(BindStep { call: call.clone(), binding: binding.clone(), by_entity }))
             }
-            Node::Not(not) => self.not(not, at)?,
+            Node::Not(not) => self.not(not, at, false)?,
             Node::Or(or) if let Some(parts) = or.as_optional() => self.optional(or, parts, at, needed)?,
             Node::Or(or) => self.or(or, at, needed)?,
             Node::Rule(rule) => self.rule(rule, at)?,
@@ -410,14 +419,19 @@ impl Search<'_, '_> {
         Ok(rows.max(1.0))
     }
 
-    fn not(&mut self, not: &NotNode, at: &PipelineDraft<'_>) -> Result<StepKind, Error> {
+    fn not(
+        &mut self,
+        not: &NotNode,
+        at: &PipelineDraft<'_>,
+        ignores_failures: bool,
+    ) -> Result<StepKind, Error> {
         let join = self.bound_of(&not.join, at, false);
         if let Some(step) = self.extremum(&not.body, &join, at, false)? {
             return Ok(StepKind::Extremum(Arc::new(step)));
         }
         let seed = self.fresh();
         let body = self.seeded(&not.body, &join, seed, &VarSet::default(), at)?;
-        Ok(StepKind::Not(Arc::new(NotStep { join, seed, body })))
+        Ok(StepKind::Not(Arc::new(NotStep { join, seed, body, ignores_failures })))
     }
 
     /// An extremum step for `nodes`, if their maximum or minimum solution decides the test.
@@ -484,7 +498,7 @@ impl Search<'_, '_> {
                 let sure = or.branches.iter().flatten().all(is_plain);
                 StepKind::Exists(Arc::new(ExistsStep { join: bound, seed, bodies: branches, sure }))
             }
-            false => StepKind::Union(Arc::new(UnionStep { bound, outs, seed, branches })),
+            false => StepKind::Union(Arc::new(UnionStep { bound, outs, seed, branches, is_distinct: false })),
         })
     }
 

@@ -38,7 +38,9 @@ impl Search<'_, '_> {
         };
         // Nested bodies would be planned twice at every level.
         let is_flat = nodes.iter().all(|node| !matches!(node, Node::Not(_) | Node::Or(_) | Node::Rule(_)));
-        if most < NEGLIGIBLE || !is_flat {
+        // Such a join evaluates its patterns once already, and has more than their keys.
+        let has_conditions = from_keys.steps.iter().any(|step| matches!(step.kind, StepKind::Conditions(_)));
+        if most < NEGLIGIBLE || !is_flat || has_conditions {
             return Ok(from_keys);
         }
         let independent = self.independent(nodes, seeds, out, most)?;
@@ -89,7 +91,8 @@ impl Search<'_, '_> {
         // A table is built under the lock that all join tables share.
         if cost > most
             || build.steps.iter().any(|step| {
-                matches!(step.kind, StepKind::Hash(_) | StepKind::Exists(_) | StepKind::Extremum(_))
+                use StepKind::{Conditions, Exists, Extremum, Hash};
+                matches!(step.kind, Hash(_) | Conditions(_) | Exists(_) | Extremum(_))
             })
         {
             return Ok(None);

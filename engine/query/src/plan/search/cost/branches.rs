@@ -42,7 +42,8 @@ impl Pricing<'_, '_> {
     ) -> Result<AccessPath, Error> {
         let mut bound = self.fixed.clone();
         bound.join(&or.required);
-        let matches = match body.iter().any(|node| matches!(node, Node::Data(_))) {
+        let reads = body.iter().any(|node| matches!(node, Node::Data(_)));
+        let matches = match reads && !or.is_tested_for_nil(self.nodes) {
             true => self.guess(
                 body,
                 PathContext { bound: &bound, unit: bound == *self.fixed, skewed: false },

@@ -6,7 +6,8 @@ use annals_db::Index;
 use annals_edn::Error;
 
 use super::PipelineDraft;
-use crate::plan::logical::{DataPattern, Node, OrNode};
+use crate::optimizations::Optimization;
+use crate::plan::logical::{DataPattern, Node, NotNode, OrNode};
 use crate::plan::search::{Search, Seeds};
 use crate::plan::steps::distinctness::Distinctness;
 use crate::plan::steps::{Pipeline, ScanPattern, StepKind, UnionStep};
@@ -31,6 +32,9 @@ impl Search<'_, '_> {
         let nil_keys = Vec::from_iter(
             or.branches.last().into_iter().flatten().flat_map(|it| Vec::from_iter(it.needs().iter())),
         );
+        let is_distinct = self
+            .solutions(body, &keys.iter().copied().collect())
+            .proven(&keys.iter().chain(&outs).copied().collect());
         let body = match bound.is_empty() {
             _ if outs.is_empty() && nil_keys.is_empty() => Pipeline::default(),
             true => {
@@ -44,9 +48,39 @@ impl Search<'_, '_> {
             false => self.seeded(&body.to_vec(), &bound, seed, &out, at)?,
         };
         Ok(StepKind::Optional(
-            Arc::new(UnionStep { bound, outs, seed, branches: vec![body] }),
+            Arc::new(UnionStep { bound, outs, seed, branches: vec![body], is_distinct }),
             nil_keys.into(),
         ))
+    }
+
+    /// Adds a `not` of its body if `node` is an `optional` whose matches are all dropped. Returns the step that then binds
+    /// its outputs to nil.
+    pub(super) fn add_anti_join(
+        &mut self,
+        node: &Node,
+        at: &mut PipelineDraft<'_>,
+        needed: &VarSet,
+    ) -> Result<Option<StepKind>, Error> {
+        let Node::Or(or) = node else { return Ok(None) };
+        let Some((body, outputs)) = or.as_optional() else { return Ok(None) };
+        let is_free = !outputs.meets(&at.bound) && !self.must_match(or, &outputs);
+        if !Optimization::NilTests.applies(is_free && or.is_tested_for_nil(at.nodes)) {
+            return Ok(None);
+        }
+        let join = or.join.iter().copied().filter(|var| !outputs.has(*var)).collect();
+        // The test for nil would drop a match with a failed call like any other.
+        let not = self.not(&NotNode { join, body: body.to_vec(), origin: or.origin }, at, true)?;
+        self.push(at, not, needed.clone(), 0.0, or.origin);
+        at.distinct.rule([], outputs.iter());
+        let outs = outputs.within(needed).iter().collect();
+        let nils = UnionStep {
+            bound: Vec::new(),
+            outs,
+            seed: self.fresh(),
+            branches: Vec::new(),
+            is_distinct: true,
+        };
+        Ok(Some(StepKind::Optional(Arc::new(nils), Arc::default())))
     }
 
     /// True if `body` only reads values of the entities that the pipeline scans in order. Its lookups then merge.
@@ -75,10 +109,15 @@ impl Search<'_, '_> {
         let Node::Or(or) = node else { return };
         let Some((body, outputs)) = or.as_optional() else { return };
         let keys = node.vars().without(&outputs);
-        let mut solutions = Distinctness::new(&self.fixed, &keys, self.width);
-        body.iter().for_each(|node| self.add_dependencies(&mut solutions, node));
-        if solutions.proven(&keys) {
+        if self.solutions(body, &keys).proven(&keys) {
             rows.rule(keys.iter(), outputs.iter());
         }
+    }
+
+    /// What tells the solutions of `body` for distinct `keys` apart.
+    fn solutions(&self, body: &[Node], keys: &VarSet) -> Distinctness {
+        let mut solutions = Distinctness::new(&self.fixed, keys, self.width);
+        body.iter().for_each(|node| self.add_dependencies(&mut solutions, node));
+        solutions
     }
 }
