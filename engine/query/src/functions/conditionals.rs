@@ -24,7 +24,7 @@ const NEVER_NIL: &[&str] = &[
     "<", "<=", ">", ">=", "=", "not=", "==", "+", "-", "*", "/", "inc", "dec", "abs", "min", "max", "quot", "rem", "mod",
     "long", "int", "double", "float", "bigint", "bigdec", ".setScale", ".round", ".divide", "count", "subs", "name",
     "format", "clojure.string/lower-case", "clojure.string/upper-case", "clojure.string/trim", "year", "month", "day",
-    "inst-ms", "date-format", "get-else",
+    "inst-ms", "date-format", "get-else", "resolve", "members",
 ];
 
 /// A condition on an argument of a conditional.
@@ -72,6 +72,7 @@ pub(crate) fn accepts_nil(function: Function) -> bool {
 /// False if no arguments make `function` fail.
 pub(crate) fn may_fail(function: Function) -> bool {
     let is_test = matches!(function, Function::Compare(_) | Function::Equal | Function::NotEqual)
+        || matches!(function, Function::Resolve | Function::Members)
         || matches!(function.name(), "nil?" | "some?" | "not" | "true?" | "false?" | "boolean");
     !is_test && !CONDITIONALS.contains(&function.name())
 }

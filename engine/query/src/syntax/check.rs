@@ -13,6 +13,7 @@ mod components;
 mod defaults;
 pub(crate) mod expressions;
 mod given;
+mod local_inputs;
 pub(crate) mod mistakes;
 mod multiplicity;
 pub(crate) mod nullable;
@@ -24,6 +25,7 @@ mod tests;
 pub(crate) use arguments::span;
 pub(crate) use calls::visit;
 pub use multiplicity::{pull_departures, reject_ignored_warning};
+pub(crate) use scopes::tie_order;
 
 use std::sync::Arc;
 
@@ -59,6 +61,8 @@ pub struct CheckedQuery {
     /// The sort keys that apply after `order_by`: all basis variables (see [`Query::basis`]), entities first
     /// (tests/conformance/annals/order.edn). `column` is an index into the basis.
     pub canonical: Vec<OrderKey>,
+    /// The indexes of the collections and relations that only `given` and `optional` clauses use.
+    pub local_inputs: Vec<usize>,
     /// for each source, whether it is a database
     pub databases: Vec<bool>,
     /// The parts of its own text and its rules for which 0.3.0 can give another result. Preparing it adds those of its
@@ -127,8 +131,9 @@ pub(crate) fn check_for_views(
     components::find(&mut query)?;
     arguments::check_sources(&query, &databases)?;
     let mut departures = Vec::new();
-    scopes::resolve(&mut query, &mut departures)?;
+    scopes::check(&mut query, inputs, &mut departures)?;
     safety::check(&query, &databases, recent)?;
+    let local_inputs = local_inputs::find(&query);
     let mut expectations = mistakes::Expectations::default();
     if query.dialect == Dialect::Native {
         expectations = mistakes::check(&mut query, inputs, &mut departures)?;
@@ -136,7 +141,7 @@ pub(crate) fn check_for_views(
     }
     defaults::convert(&mut query, inputs);
     expressions::resolve(&mut query, &mut departures)?;
-    nullable::add_tests(&mut query);
+    nullable::add_tests(&mut query, &mut departures);
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);
     let identifiers = given::constants(&query, &databases, inputs);
@@ -146,6 +151,7 @@ pub(crate) fn check_for_views(
         given,
         identifiers,
         canonical,
+        local_inputs,
         databases,
         departures,
         expectations,

@@ -7,6 +7,8 @@ mod calls;
 mod cancel;
 mod compatible;
 mod composites;
+mod composition;
+mod condition_joins;
 mod depths;
 mod differential;
 mod disk;

@@ -16,7 +16,7 @@ const ORDERS: usize = 120;
 const CUSTOMERS: usize = 12;
 
 /// Whether the queries have rules on optional values, and collections in `given`.
-const COMPOSES_CONSTRUCTS: bool = false;
+const COMPOSES_CONSTRUCTS: bool = true;
 
 const RULES: &str = "[(above ?x ?n) [(> ?x ?n)]]
                      [(ranked ?c) [?c :c/rank ?rank] [(> ?rank 3)]]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_db::range::BATCH_ROWS;
 use annals_db::unless_missed;
 use annals_db::{Batch, Column, Columns, Supervisor, Value};
-use annals_edn::{Code, Dialect, Error};
+use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::call::Given;
@@ -83,7 +83,7 @@ impl DatomPredicate {
         let prepare = || {
             let mut inputs = input_shapes(args);
             inputs[self.call.rows_input()] = self.call.rows_shape();
-            Ok((Prepared::with_shapes(&self.call.query, args, inputs, Dialect::Native)?, ()))
+            Ok((Prepared::with_shapes(&self.call.query, args, inputs, self.call.dialect)?, ()))
         };
         Ok(self.prepared.get(args, |()| true, prepare)?.prepared.clone())
     }

@@ -8,9 +8,10 @@
 use annals_db::{
     Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, Keyword, T, Value, ValueType,
 };
-use annals_edn::{Code, Edn, Error, Node, Symbol};
+use annals_edn::{Code, Dialect, Edn, Error, Node, Symbol};
 
 use super::Purpose;
+use crate::prepared::stored_rules::dialect_of;
 use crate::syntax::check::InputShape;
 use crate::syntax::parse::is_symbol;
 use crate::syntax::stored::link::link;
@@ -67,6 +68,8 @@ pub(super) struct CallQuery {
     pub given: Vec<Given>,
     /// the stored functions that the query was built from
     pub functions: Vec<Function>,
+    /// compatible if one of them keeps the rules of 0.3.0
+    pub dialect: Dialect,
     /// the parameters that the body does not mention
     pub unused: Vec<Symbol>,
     /// a map that replaces the keywords in the inputs, if the query uses one name for each renamed entity
@@ -186,6 +189,11 @@ impl CallQuery {
         }
         call.rules = rules.unwrap_or_else(Edn::nil);
         call.functions.extend(function);
+        for function in &call.functions {
+            if dialect_of(present, function).map_err(|error| error.at(predicate.span))? == Dialect::Compatible {
+                call.dialect = Dialect::Compatible;
+            }
+        }
         Ok(call)
     }
 
@@ -236,6 +244,7 @@ impl CallQuery {
             columns,
             given,
             functions: Vec::new(),
+            dialect: Dialect::Native,
             unused: body.unused(),
             names: None,
         })

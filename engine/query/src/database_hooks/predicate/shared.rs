@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use annals_db::schema::Fingerprint;
 use annals_db::{Db, Keyword, Options};
-use annals_edn::{Edn, Error};
+use annals_edn::{Dialect, Edn, Error};
 
 use super::call::CallQuery;
 use super::{DatomPredicate, Purpose};
@@ -22,6 +22,7 @@ struct Definition {
     predicate: String,
     schema: Fingerprint,
     options: Options,
+    dialect: Dialect,
     /// the name and the body of each stored function
     functions: Vec<(Keyword, Arc<str>)>,
 }
@@ -49,6 +50,7 @@ impl SharedPredicates {
             predicate: predicate.to_string(),
             schema: present.schema().fingerprint(),
             options: present.options(),
+            dialect: call.dialect,
             functions: call.functions.iter().map(|it| (it.name.clone(), it.body.clone())).collect(),
         };
         let known = lock().get(&definition).and_then(Weak::upgrade);

@@ -34,7 +34,7 @@ pub(super) fn convert(query: &mut Query, inputs: &[InputShape]) {
     }
     let schema = |input: usize| match &inputs[input] {
         InputShape::Db(schema) => Some(&**schema),
-        InputShape::Data => None,
+        InputShape::Count | InputShape::Columns(_) | InputShape::Data => None,
     };
     let mut types = Types::new(query, query.sources.iter().map(|source| schema(source.input)).collect());
     let mut literals: Vec<(ConstId, NumberType)> = Vec::new();

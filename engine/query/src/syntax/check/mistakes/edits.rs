@@ -103,8 +103,8 @@ impl Adaptation {
                 (Function::Resolve, vec![Arg::Source(source), value, Arg::Var(other)])
             }
         };
-        let name = if self == Adaptation::Members { "?_members" } else { "?_resolved" };
-        vars.push(Var { name: Symbol::new(name) });
+        // It is named like a nested call, so that it moves with the call that uses it.
+        vars.push(Var { name: Symbol::new(format!("?_adapted({})", function.name())) });
         Clause::Function(Call { function, args, number: call.number, at: call.at }, Binding::Scalar(result))
     }
 }

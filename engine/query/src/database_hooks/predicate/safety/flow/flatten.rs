@@ -50,7 +50,7 @@ impl Flow {
     /// # Errors
     /// An invalid query; `QUERY_TOO_COMPLEX`.
     pub(in super::super) fn of(call: &CallQuery, schema: &Arc<Schema>) -> Result<Flow, Error> {
-        let query = parse(&call.query)?;
+        let query = Query { dialect: call.dialect, ..parse(&call.query)? };
         let mut shapes = vec![InputShape::Db(schema.clone()); call.sources];
         shapes.resize(query.inputs.len(), InputShape::Data);
         shapes[call.rows_input()] = call.rows_shape();
@@ -297,7 +297,7 @@ impl Flattener<'_> {
             Some(Arg::Const(id)) => Some(outer.constant(*id)),
             _ => None,
         };
-        let query = parse(form(call.args.first())?).ok()?;
+        let query = Query { dialect: outer.dialect, ..parse(form(call.args.first())?).ok()? };
         let rules = query.inputs.iter().position(|input| matches!(input, Input::Rules(_)));
         let shape = |arg: &Arg| match arg {
             Arg::Source(_) => InputShape::Db(self.schema.clone()),
