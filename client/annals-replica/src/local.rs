@@ -6,8 +6,9 @@ use std::sync::Arc;
 use annals_db::{Datom, Db};
 use annals_edn::Error;
 use annals_live::{Answer, Context, Limits, Progress, Registry, StreamId, Subject, ViewId};
-use annals_query::{PreparedCell, WeightedCache};
+use annals_query::WeightedCache;
 use annals_results::Statement;
+use annals_results::queries::PreparedQueries;
 use annals_wire::v1::subscription::Subject as Asked;
 use annals_wire::{encode_error, v1 as wire};
 
@@ -27,7 +28,7 @@ pub(crate) struct Local {
     /// Whether an update has been interrupted.
     is_updating: bool,
     /// Valid for one schema.
-    plans: WeightedCache<String, Arc<PreparedCell>>,
+    plans: WeightedCache<String, Arc<PreparedQueries>>,
     subscriptions: BTreeMap<u64, Subscription>,
     by_view: HashMap<ViewId, u64>,
 }
@@ -61,7 +62,7 @@ impl Local {
     pub(crate) fn new(db: Db) -> Local {
         let mut registry = Registry::new(db);
         let (stream, (subscriptions, by_view)) = (registry.open(|| {}), Default::default());
-        let plans = WeightedCache::<String, Arc<PreparedCell>>::new(CACHE_BYTES, |text, plans| {
+        let plans = WeightedCache::<String, Arc<PreparedQueries>>::new(CACHE_BYTES, |text, plans| {
             ENTRY_BYTES + text.len() + plans.bytes()
         });
         Local { registry, stream, is_updating: false, plans, subscriptions, by_view }

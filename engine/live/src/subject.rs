@@ -182,7 +182,7 @@ impl Subject {
         let mut slice = Slice::default();
         match self {
             Subject::Query(prepared, arguments) => {
-                let shaper = Shaper::new(prepared.checked(), arguments)?.cancelled_by(context.query.cancel);
+                let shaper = Shaper::new(prepared.checked(), arguments)?.within(&context.query);
                 let mut shaper = context.governor.into_iter().fold(shaper, Shaper::governed_by);
                 for batch in &found.batches {
                     add_batch(&mut slice, batch, found.keys.as_deref(), &mut shaper, context)?;
@@ -237,7 +237,8 @@ impl<'a> Context<'a> {
     }
 
     fn pull(&self, db: &'a Db, pattern: &Pattern) -> Result<Pull<'a>> {
-        let pull = Pull::new(db, pattern)?.cancelled_by(self.query.cancel);
+        let pull =
+            Pull::new(db, pattern)?.limited_to(self.query.limits.bytes).cancelled_by(self.query.cancel);
         Ok(self.governor.into_iter().fold(pull, Pull::governed_by))
     }
 }

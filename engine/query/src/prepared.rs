@@ -354,8 +354,7 @@ impl Prepared {
         let (plan, cached) = self.planned_for_display(&bound, ctx)?;
         let planned = Planned { cached, nanos: timer.elapsed().saturating_sub(started) };
         let mut rows = self.rows(plan, bound, &args, ctx, Some(position));
-        let mut shaper =
-            Shaper::new(&self.checked, &args)?.cancelled_by(ctx.cancel).governed_by(ctx.governor());
+        let mut shaper = Shaper::new(&self.checked, &args)?.within(&ctx);
         let (meter, mut left, mut pulled) = (Meter::new(timer, &reads), limit, 0);
         while left > 0
             && let Some(batch) = rows.next()?

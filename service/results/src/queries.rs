@@ -5,10 +5,11 @@ use std::sync::Arc;
 use annals_db::identify::entid;
 use annals_db::{Db, EntityId};
 use annals_edn::counted;
-use annals_edn::{Code, Edn, Error, Node, read_one};
+use annals_edn::{Code, Dialect, Edn, Error, Node, read_one};
 use annals_query::ast::{Binding, Input, Query};
+use annals_query::check::{pull_departures, reject_ignored_warning};
 use annals_query::read_query;
-use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
+use annals_query::{Argument, Pattern, Prepared, PreparedCell, Resources, parse_inputs};
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::query_input::Input as Given;
@@ -18,6 +19,9 @@ pub use crate::header::header;
 use crate::texts::{Texts, placed};
 use crate::types::Signature;
 use crate::{Result, types};
+
+/// The prepared forms of one query text, in either dialect.
+pub type PreparedQueries = PreparedCell<Dialect>;
 
 /// Marks an argument that was sent as a structured value, between [`argument`] and [`prepare`].
 const STRUCTURED_TAG: &str = "annals/structured";
@@ -131,7 +135,8 @@ pub fn too_many(given: usize) -> Error {
 /// An error in the query or an argument. Its span is not yet relative to its text.
 pub fn prepare(
     text: &str,
-    plans: &PreparedCell,
+    dialect: Dialect,
+    plans: &PreparedQueries,
     resources: Option<&Arc<Resources>>,
     arguments: &mut [Argument],
 ) -> Result<(Arc<Prepared>, bool)> {
@@ -146,12 +151,25 @@ pub fn prepare(
     }
     let prepare = || {
         known = false;
-        let prepared = Prepared::new(&read_one(text)?, arguments)?;
-        Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), ()))
+        let prepared = Prepared::with_dialect(&read_one(text)?, arguments, dialect)?;
+        reject_ignored_warning(text, &prepared.checked().departures)?;
+        Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), dialect))
     };
-    let prepared = plans.get(arguments, |()| true, prepare)?.prepared.clone();
+    let prepared = plans.get(arguments, |known| *known == dialect, prepare)?.prepared.clone();
     types::convert(prepared.checked(), &Signature::of(&prepared, arguments).inputs, arguments, &structured)?;
     Ok((prepared, known))
+}
+
+/// Rejects the pull pattern `text` if a comment asks for the result of 0.3.0, and that can differ.
+///
+/// # Errors
+/// `INVALID_QUERY`, with the span of the comment.
+pub fn check_pattern(db: &Db, pattern: &Pattern, text: &str) -> Result<()> {
+    // Hardly any pattern has a comment, so a point read does not pay for this.
+    if pattern.dialect == Dialect::Native && text.contains(';') {
+        reject_ignored_warning(text, &pull_departures(pattern, db.schema()))?;
+    }
+    Ok(())
 }
 
 /// Parses the entity identifiers of a request, given as text or as values, and adds them to its texts.

@@ -3,16 +3,17 @@
 use std::sync::{Arc, OnceLock};
 
 use annals_db::Db;
-use annals_edn::{Code, Edn, Error, Node, read_one};
+use annals_edn::{Code, Dialect, Edn, Error, Node, read_one};
 use annals_live::Subject;
 use annals_query::ast::Input;
-use annals_query::{Argument, Pattern, Prepared, PreparedCell, Pull, Resources};
+use annals_query::{Argument, Pattern, Prepared, Pull, Resources};
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input as Given;
 use annals_wire::v1::subscription::Subject as Asked;
 
 use crate::Result;
 use crate::queries::{self, entities, header, is_main, prepare, text_of};
+use crate::queries::{PreparedQueries, check_pattern};
 use crate::texts::{Texts, placed};
 
 /// A query, a scope or a pull, with its inputs.
@@ -37,7 +38,7 @@ struct ScopePattern {
 }
 
 struct Template {
-    plans: Arc<PreparedCell>,
+    plans: Arc<PreparedQueries>,
     /// `None` for `$`
     inputs: Box<[Option<Edn>]>,
 }
@@ -50,7 +51,7 @@ impl Statement {
     pub fn parse(
         asked: Option<&Asked>,
         db: &Db,
-        plans: impl FnOnce(&str) -> Arc<PreparedCell>,
+        plans: impl FnOnce(&str) -> Arc<PreparedQueries>,
     ) -> Result<Statement> {
         let (texts, kind) = match asked.ok_or_else(no_subject)? {
             Asked::Query(v1::LiveQuery { query, inputs }) => {
@@ -91,6 +92,7 @@ impl Statement {
                 Subject::Scope { prepared, arguments, db, pattern }
             }
             Kind::Pull(pattern, entities) => {
+                check_pattern(&db, pattern, text)?;
                 self.header.get_or_init(|| {
                     let columns = vec![v1::ColumnInfo { name: "entity".to_owned(), r#type: String::new() }];
                     let shape = v1::ResultShape::Collection.into();
@@ -136,12 +138,17 @@ impl ScopePattern {
     /// Checks it against the schema of `db`. The same error from an evaluation would be located in the query.
     fn checked(&self, db: &Db) -> Result<Arc<Pattern>> {
         Pull::new(db, &self.parsed).map_err(|error| self.texts.told(error))?;
+        check_pattern(db, &self.parsed, self.texts.main()).map_err(|error| self.texts.told(error))?;
         Ok(self.parsed.clone())
     }
 }
 
 impl Template {
-    fn parse(query: &str, given: &[v1::QueryInput], plans: Arc<PreparedCell>) -> Result<(Texts, Template)> {
+    fn parse(
+        query: &str,
+        given: &[v1::QueryInput],
+        plans: Arc<PreparedQueries>,
+    ) -> Result<(Texts, Template)> {
         let texts = Texts::new("query", query).and("argument", "inputs", given.iter().map(text_of));
         let (known, mut parsed) = (plans.newest(), None);
         let query = queries::with_inputs(&texts, known.as_deref(), &mut parsed)?;
@@ -169,7 +176,7 @@ impl Template {
         let argument =
             |input: &Option<Edn>| input.clone().map_or_else(|| Argument::Db(db.clone()), Argument::Form);
         let mut arguments: Vec<Argument> = self.inputs.iter().map(argument).collect();
-        Ok((prepare(text, &self.plans, resources, &mut arguments)?.0, arguments))
+        Ok((prepare(text, Dialect::Native, &self.plans, resources, &mut arguments)?.0, arguments))
     }
 }
 

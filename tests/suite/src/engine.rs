@@ -43,7 +43,7 @@ impl Engine {
         Engine { indexes: true, ..Engine::default() }
     }
 
-    /// One that evaluates transactions as if they had arrived in Datomic's protocol.
+    /// One that evaluates requests as if they had arrived in Datomic's protocol.
     #[must_use]
     pub fn compatible() -> Engine {
         Engine { dialect: Dialect::Compatible, ..Engine::default() }
@@ -260,14 +260,18 @@ impl Database for EngineDatabase {
             subscriptions.add(Step::Query(source.clone(), query.clone(), args.to_vec()));
         }
         let base = Source { view: View::default(), with: source.with.clone(), filters: Vec::new() };
-        queries::answer(&self.source(source)?, &self.source(&base)?, query, args)
+        queries::answer(&self.source(source)?, &self.source(&base)?, query, args, self.dialect)
     }
 
     fn pull(&self, source: &Source, pattern: &Edn, entities: &[Edn]) -> Result<Vec<Edn>, Error> {
         if let Some(mut subscriptions) = self.subscriptions() {
             subscriptions.add(Step::Pull(source.clone(), pattern.clone(), entities.to_vec()));
         }
-        annals_query::pull_many(&self.source(source)?, &annals_query::Pattern::parse(pattern)?, entities)
+        annals_query::pull_many(
+            &self.source(source)?,
+            &annals_query::Pattern::parse(pattern)?.with_dialect(self.dialect),
+            entities,
+        )
     }
 
     fn datoms(&self, source: &Source, request: &Datoms<'_>) -> Result<Vec<Datom>, Error> {
@@ -288,7 +292,8 @@ impl Database for EngineDatabase {
     }
 
     fn index_pull(&self, source: &Source, request: &Edn) -> Result<Vec<Edn>, Error> {
-        annals_query::index_pull(&self.source(source)?, request)
+        let db = self.source(source)?;
+        annals_query::IndexPull::parse(&db, request)?.with_dialect(self.dialect).run(&db)
     }
 
     fn tx_range(

@@ -129,7 +129,7 @@ fn expand(
     }
     let Some(ask) = &body.ask else {
         stand(transaction, &transaction.forms, &mut bindings, call, &mut forms)?;
-        return Ok(Expansion { tx_data: Edn::vector(forms), updates: Vec::new(), warnings: Vec::new() });
+        return Ok(Expansion { tx_data: Edn::vector(forms), updates: Vec::new() });
     };
     let rows = compiled.query.rows(ask, call)?;
     // The columns after those of the template only tell the computations of its updates apart.
@@ -149,7 +149,7 @@ fn expand(
         _ => {}
     }
     let updates = updates(call.db.schema(), transaction, &rows, &instances);
-    Ok(Expansion { tx_data: Edn::vector(forms), updates, warnings: Vec::new() })
+    Ok(Expansion { tx_data: Edn::vector(forms), updates })
 }
 
 /// Instantiates the template once, with fresh tempids.

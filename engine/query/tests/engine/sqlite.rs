@@ -15,9 +15,6 @@ use crate::support::{all, apply, arguments, by_every_plan, index, prepared};
 const ORDERS: usize = 120;
 const CUSTOMERS: usize = 12;
 
-/// Whether the queries have rules on optional values, and collections in `given`.
-const COMPOSES_CONSTRUCTS: bool = true;
-
 const RULES: &str = "[(above ?x ?n) [(> ?x ?n)]]
                      [(ranked ?c) [?c :c/rank ?rank] [(> ?rank 3)]]
                      [(sale ?o ?amount) [?o :o/amount ?amount]]";
@@ -291,9 +288,7 @@ impl Both {
     /// A join, followed by random ones of `steps`.
     fn random(random: &mut Random, steps: &[fn(&mut Both, &mut Random)]) -> Both {
         let (mut both, mut steps) = (Both::new(), steps.to_vec());
-        if COMPOSES_CONSTRUCTS {
-            steps.push(Both::composed_filter);
-        }
+        steps.push(Both::composed_filter);
         both.join(random);
         for _ in 0..random.below(6) {
             steps[random.below(steps.len())](&mut both, random);

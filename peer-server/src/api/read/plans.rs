@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use annals_edn::Dialect;
 use annals_edn::read_one;
 use annals_peer::query::policy::Policies;
-use annals_peer::query::{Pattern, PreparedCell, Resources};
+use annals_peer::query::{Pattern, Resources};
+use annals_results::queries::PreparedQueries;
 use annals_server::process::memory::limit;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
@@ -46,7 +48,7 @@ pub struct Plans {
 struct Entry {
     key: u64,
     text: Arc<str>,
-    cell: Arc<PreparedCell>,
+    cell: Arc<PreparedQueries>,
     /// The size of `cell` when it was last weighed.
     bytes: AtomicUsize,
 }
@@ -91,7 +93,7 @@ impl Plans {
     /// The prepared queries for `text`, one for each shape of arguments. What is added to them counts towards the
     /// capacity from the next use of `text`.
     #[must_use]
-    pub fn of(&self, text: &str) -> Arc<PreparedCell> {
+    pub fn of(&self, text: &str) -> Arc<PreparedQueries> {
         let entry = self.entry(text);
         self.weigh(&entry);
         entry.cell.clone()
@@ -103,7 +105,15 @@ impl Plans {
     }
 
     /// [`parse_pattern`], unless its result is cached.
-    pub(crate) fn pattern(&self, text: &str) -> Result<Arc<Pattern>> {
+    pub(crate) fn pattern(&self, text: &str, dialect: Dialect) -> Result<Arc<Pattern>> {
+        let native = self.native_pattern(text)?;
+        Ok(match dialect {
+            Dialect::Native => native,
+            Dialect::Compatible => Arc::new(Arc::unwrap_or_clone(native).with_dialect(dialect)),
+        })
+    }
+
+    fn native_pattern(&self, text: &str) -> Result<Arc<Pattern>> {
         if let Some(known) = self.patterns.get(text) {
             return Ok(known);
         }
@@ -144,15 +154,15 @@ pub(crate) fn parse_pattern(text: &str) -> Result<Arc<Pattern>> {
 
 impl CachedQueries {
     /// The queries, which stay alive after an eviction for as long as they are referenced.
-    pub(crate) fn shared(&self) -> Arc<PreparedCell> {
+    pub(crate) fn shared(&self) -> Arc<PreparedQueries> {
         self.entry.cell.clone()
     }
 }
 
 impl Deref for CachedQueries {
-    type Target = PreparedCell;
+    type Target = PreparedQueries;
 
-    fn deref(&self) -> &PreparedCell {
+    fn deref(&self) -> &PreparedQueries {
         &self.entry.cell
     }
 }
@@ -173,13 +183,14 @@ mod tests {
     #[test]
     fn only_short_patterns_are_parsed_once() {
         let plans = Plans::with_capacity(64 << 20);
-        let is_cached =
-            |text: &str| Arc::ptr_eq(&plans.pattern(text).unwrap(), &plans.pattern(text).unwrap());
+        let is_cached = |text: &str| {
+            Arc::ptr_eq(&plans.native_pattern(text).unwrap(), &plans.native_pattern(text).unwrap())
+        };
         assert!(is_cached("[:a/b {:a/c [*]}]"));
         assert!(!is_cached(&format!("[:a/{}]", "b".repeat(MAX_PATTERN_BYTES))));
-        assert!(plans.pattern("[:a/b").is_err());
+        assert!(plans.native_pattern("[:a/b").is_err());
         for number in 0..50 {
-            plans.pattern(&format!("[:a{number}/{}]", "b".repeat(4000))).unwrap();
+            plans.native_pattern(&format!("[:a{number}/{}]", "b".repeat(4000))).unwrap();
         }
         assert!((1..=8).contains(&plans.patterns.iter().count()));
     }
@@ -190,7 +201,7 @@ mod tests {
         let is_cached = |constant: &str| {
             let text = format!("[:find ?x :in ?y :where [(ground \"{constant}\") ?x]]");
             let mut arguments = [Argument::Form(annals_edn::Edn::long(1))];
-            prepare(&text, &plans.cached(&text), None, &mut arguments).unwrap().1
+            prepare(&text, Dialect::Native, &plans.cached(&text), None, &mut arguments).unwrap().1
         };
         let large = |number: usize| format!("{number}{}", "x".repeat(50_000));
         assert!(!is_cached("frequent"));
@@ -207,7 +218,8 @@ mod tests {
         let use_once = |number: usize| {
             let text = format!("[:find ?x :in ?y :where [(ground \"{number}{}\") ?x]]", "x".repeat(100_000));
             let cached = plans.cached(&text);
-            prepare(&text, &cached, None, &mut [Argument::Form(annals_edn::Edn::long(1))]).unwrap();
+            prepare(&text, Dialect::Native, &cached, None, &mut [Argument::Form(annals_edn::Edn::long(1))])
+                .unwrap();
             Arc::downgrade(&cached.entry.text)
         };
         let texts = Vec::from_iter((0..400).map(use_once));

@@ -285,6 +285,11 @@ impl<'a> Resolver<'a> {
         Ok((basis, self.speculation(db, restriction, transactions(wanted)?, wanted).await?))
     }
 
+    /// The rules for the text of the request.
+    pub fn dialect(&self) -> annals_edn::Dialect {
+        self.caller.dialect()
+    }
+
     /// The caller's policy for the database that was resolved last.
     async fn restriction(&mut self, database: &Database) -> Result<Option<Restriction>> {
         let restriction = if self.fixed.is_some() {

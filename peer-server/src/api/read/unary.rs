@@ -77,10 +77,11 @@ impl Api {
     ) -> Result<(Job, Prepared<'a, v1::PullResponse>)> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let (pattern, max_bytes) = (request.pattern.clone(), limit(request.answer_bytes));
-        let plans = self.plans.clone();
+        let (plans, dialect) = (self.plans.clone(), caller.dialect());
+        let memory = self.workers.scheduler().limits(caller, self.limits).bytes;
         let work = move |db: &Db, job: &Job, token: NextToken| {
-            let parsed = plans.pattern(&request.pattern);
-            let values = cursor::query::pull(db, &request, parsed, job)?;
+            let parsed = plans.pattern(&request.pattern, dialect);
+            let values = cursor::query::pull(db, &request, parsed, memory, job)?;
             let ((incarnation, basis_t), transaction_token) = (basis(db), token.issue()?);
             Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token })
         };

@@ -154,7 +154,8 @@ impl Definition for Step {
         let db = source.filters.iter().try_fold(db, |db, filter| annals_query::filter(&db, filter))?;
         Ok(match self {
             Step::Query(_, query, args) => {
-                let (prepared, arguments) = queries::prepare(&db, base, query, args)?;
+                let (prepared, arguments) =
+                    queries::prepare(&db, base, query, args, annals_edn::Dialect::Native)?;
                 Subject::Query(Arc::new(prepared), arguments)
             }
             Step::Pull(_, pattern, entities) => {

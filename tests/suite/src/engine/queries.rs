@@ -1,7 +1,7 @@
 //! Runs a query on the engine and returns the result in the shape of its find specification.
 
 use annals_db::{Db, T};
-use annals_edn::{Edn, Error, Node};
+use annals_edn::{Dialect, Edn, Error, Node};
 use annals_query::{Argument, Prepared, QueryCtx, Rows};
 
 use super::view_of;
@@ -15,8 +15,8 @@ const OTHER_PLANS: u64 = 4;
 const SMALL: T = T(20);
 
 /// Runs `query`; `$` is `db`, the other inputs are `args` in their order, databases among them views of `base`.
-pub(super) fn answer(db: &Db, base: &Db, query: &Edn, args: &[Edn]) -> Result<Edn, Error> {
-    let (prepared, arguments) = prepare(db, base, query, args)?;
+pub(super) fn answer(db: &Db, base: &Db, query: &Edn, args: &[Edn], dialect: Dialect) -> Result<Edn, Error> {
+    let (prepared, arguments) = prepare(db, base, query, args, dialect)?;
     if db.basis() <= SMALL {
         try_other_plans(&prepared, &arguments)?;
     }
@@ -29,13 +29,14 @@ pub(super) fn prepare(
     base: &Db,
     query: &Edn,
     args: &[Edn],
+    dialect: Dialect,
 ) -> Result<(Prepared, Vec<Argument>), Error> {
     let text = query.as_str().map(annals_edn::read_one).transpose()?;
     let parts = Query::of(text.as_ref().unwrap_or(query));
     let parts =
         parts.map_err(|trouble| Error::new(annals_edn::Code::InvalidQuery, format!("{trouble:?}")))?;
     let arguments = arguments(db, base, &parts, args)?;
-    Ok((Prepared::new(query, &arguments)?, arguments))
+    Ok((Prepared::with_dialect(query, &arguments, dialect)?, arguments))
 }
 
 fn try_other_plans(prepared: &Prepared, arguments: &[Argument]) -> Result<(), Error> {

@@ -190,7 +190,8 @@ impl CallQuery {
         call.rules = rules.unwrap_or_else(Edn::nil);
         call.functions.extend(function);
         for function in &call.functions {
-            if dialect_of(present, function).map_err(|error| error.at(predicate.span))? == Dialect::Compatible {
+            if dialect_of(present, function).map_err(|error| error.at(predicate.span))? == Dialect::Compatible
+            {
                 call.dialect = Dialect::Compatible;
             }
         }

@@ -255,7 +255,12 @@ fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<
     for clause in &mut query.clauses {
         if let Clause::Window(over) = clause {
             // A parameter of a window has one value in a run.
-            if over.window.parameters.iter().any(|parameter| slots.contains(parameter) || vars.contains(parameter)) {
+            if over
+                .window
+                .parameters
+                .iter()
+                .any(|(_, parameter)| slots.contains(parameter) || vars.contains(parameter))
+            {
                 return None;
             }
             over.window.partition.extend(&vars);

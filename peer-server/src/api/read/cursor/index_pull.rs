@@ -1,8 +1,9 @@
 //! Pulls a pattern for each entity of an index range, and streams the results during the scan.
 
-use annals_edn::{Code, Error, read_one};
+use annals_edn::{Code, Dialect, Error, read_one};
 use annals_peer::db::{Db, Index};
 use annals_peer::query::{IndexPull, Pattern, Pull, PullBatches};
+use annals_results::queries::check_pattern;
 use annals_wire::v1;
 
 use super::chunks::{Batch, Cells, Chunks};
@@ -18,6 +19,8 @@ pub struct Walked {
     db: Db,
     asked: IndexPull,
     selector: Texts,
+    /// The memory limit of one batch.
+    max_bytes: usize,
     job: Job,
 }
 
@@ -30,6 +33,8 @@ impl Walked {
         db: Db,
         request: &v1::IndexPullRequest,
         (skip, limit): (u64, Option<u64>),
+        dialect: Dialect,
+        max_bytes: usize,
         job: Job,
     ) -> Result<Walked> {
         let index = match request.index() {
@@ -47,11 +52,13 @@ impl Walked {
             given => components::values_of(&db, "start_values", given, 0, &values)?,
         };
         let asked = IndexPull::new(&db, index, &selector, &start).map_err(|error| texts.told(error))?;
+        let asked = asked.with_dialect(dialect);
         Pull::new(&db, &asked.selector).map_err(|error| main.told(error))?;
+        check_pattern(&db, &asked.selector, &request.selector).map_err(|error| main.told(error))?;
         let count = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let asked =
             IndexPull { reverse: request.reverse, offset: count(skip), limit: limit.map(count), ..asked };
-        Ok(Walked { db, asked, selector: main, job })
+        Ok(Walked { db, asked, selector: main, max_bytes, job })
     }
 }
 
@@ -61,8 +68,10 @@ impl Producer for Walked {
     }
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {
-        let mut pull =
-            Pull::new(&self.db, &self.asked.selector)?.cancelled_by(self.job.flag()).governed_by(&self.job);
+        let mut pull = Pull::new(&self.db, &self.asked.selector)?
+            .limited_to(self.max_bytes)
+            .cancelled_by(self.job.flag())
+            .governed_by(&self.job);
         let mut walk = self.asked.walk(&self.db)?;
         let mut chunks = Chunks::new(u64::MAX, self.db.is_restricted());
         loop {

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Dialect, Edn, Error};
 use annals_peer::db::Db;
+use annals_peer::query::Pattern;
 use annals_peer::query::ast::Input;
 use annals_peer::query::functions::Function;
 use annals_peer::query::{
-    Argument, Datum, Explanation, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits, Resources,
-    RowBatch, Rows, Shaper, Timer,
+    Argument, Datum, Explanation, Position, Prepared, Pull, QueryCtx, QueryLimits, Resources, RowBatch, Rows,
+    Shaper, Timer,
 };
 use annals_peer::query::{PullBatches, bound_page, next_rows, with_all_rows, with_limit};
 use annals_results::prepared_header;
 pub use annals_results::queries::entities;
 use annals_results::queries::{self, is_main, prepare, text_of, too_few};
+use annals_results::queries::{PreparedQueries, check_pattern};
 use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1::query_input::Input as Given;
@@ -45,6 +47,7 @@ const CALENDAR: [&str; 4] = ["date-trunc", "date-part", "date-add", "date-format
 /// A query with its resolved inputs.
 pub struct Ask {
     texts: Texts,
+    dialect: Dialect,
     /// `None` if the query must be prepared for this request alone.
     plans: Option<CachedQueries>,
     resources: Option<Arc<Resources>>,
@@ -109,7 +112,7 @@ pub async fn ask(
     let budget = Budget { limits: QueryLimits { time, ..limits }, since: options.deadline - options.timeout };
     // Execution statistics count hidden facts too.
     let want_stats = options.want_stats && !resolver.is_restricted();
-    Ok(Ask { texts, plans, resources, arguments, window, want_stats, budget })
+    Ok(Ask { texts, dialect: resolver.dialect(), plans, resources, arguments, window, want_stats, budget })
 }
 
 /// Resolves argument number `at`. Its input in `:in` determines how it is read.
@@ -225,9 +228,10 @@ impl Ask {
     }
 
     fn prepare(&mut self) -> Result<(Arc<Prepared>, bool)> {
-        let uncached = PreparedCell::default();
+        let uncached = PreparedQueries::default();
         let plans = self.plans.as_deref().unwrap_or(&uncached);
-        let prepared = prepare(self.texts.main(), plans, self.resources.as_ref(), &mut self.arguments);
+        let prepared =
+            prepare(self.texts.main(), self.dialect, plans, self.resources.as_ref(), &mut self.arguments);
         prepared.map_err(|error| self.texts.told(error))
     }
 
@@ -310,8 +314,7 @@ impl Run {
 
     fn rows(&mut self, out: &mut dyn Sink) -> Result<String> {
         let ctx = self.budget.context(&self.job);
-        let shaper = Shaper::new(self.prepared.checked(), &self.arguments)?;
-        let mut shaper = shaper.cancelled_by(self.job.flag()).governed_by(&self.job);
+        let mut shaper = Shaper::new(self.prepared.checked(), &self.arguments)?.within(&ctx);
         let mut rows =
             child_span!("plan").in_scope(|| self.prepared.run_from(&self.arguments, ctx, &self.position))?;
         match self.limit {
@@ -396,13 +399,16 @@ fn mentions(form: &Edn, names: &[&str]) -> bool {
 pub(crate) fn pull(
     db: &Db,
     request: &v1::PullRequest,
-    parsed: Result<Arc<annals_peer::query::Pattern>>,
+    parsed: Result<Arc<Pattern>>,
+    max_bytes: usize,
     job: &Job,
 ) -> Result<Vec<v1::Value>> {
     let main = Texts::new("pattern", &request.pattern);
     let pattern = &*parsed.map_err(|error| main.told(error))?;
+    check_pattern(db, pattern, &request.pattern).map_err(|error| main.told(error))?;
     let (entities, texts) = entities(db, main, &request.entities, &request.entity_refs)?;
-    let pull = Pull::new(db, pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
+    let pull = Pull::new(db, pattern)
+        .map(|pull| pull.limited_to(max_bytes).cancelled_by(job.flag()).governed_by(job));
     let pulled =
         pull.and_then(|mut pull| pull.run_identified(&entities)).map_err(|error| texts.told(error))?;
     Ok(pulled.iter().map(from_edn).collect())
