@@ -1,5 +1,5 @@
 //! Keeps a result from being resumed by a release in which its rows have other positions: one with other words or scores
-//! of searches, or with other time zone data.
+//! of searches, with other time zone data, or with other rules for queries.
 //!
 //! The tokens of such a read have a different request hash, which other releases reject. What a query depends on is
 //! known only once it is prepared, because a stored function can call anything.
@@ -15,11 +15,18 @@ use crate::Result;
 
 /// Changes whenever the words or the scores of searches do.
 const SEARCH_VERSION: u64 = 2;
+/// Added to the version of a query for which 0.3.0 can give another result.
+pub(crate) const RULES_VERSION: u64 = 4;
 
 /// The version of a result that depends on searches, on time zone data, or on both. It is zero for any other.
 pub(crate) fn version(is_search: bool, uses_zones: bool) -> u64 {
     let zones = zone_data_version().bytes().fold(0, |version: u64, byte| (version | u64::from(byte)) << 8);
     (u64::from(is_search) * SEARCH_VERSION) | (u64::from(uses_zones) * zones)
+}
+
+fn is_known(candidate: u64) -> bool {
+    [0, version(true, false), version(false, true), version(true, true)]
+        .contains(&(candidate & !RULES_VERSION))
 }
 
 /// The version of the result of one read.
@@ -34,8 +41,7 @@ pub(super) struct ResultVersion {
 impl ResultVersion {
     /// For a read whose hash is `request`, and whose token, if any, has the hash `token`.
     pub(super) fn new(request: u64, token: Option<u64>) -> ResultVersion {
-        let known = || [version(true, false), version(false, true), version(true, true)];
-        let resumed = token.map(|token| Some(token ^ request).filter(|it| known().contains(it)).unwrap_or(0));
+        let resumed = token.map(|token| Some(token ^ request).filter(|it| is_known(*it)).unwrap_or(0));
         ResultVersion { resumed, current: Arc::default() }
     }
 
@@ -53,7 +59,9 @@ impl ResultVersion {
         if self.resumed.is_none_or(|resumed| resumed == version) {
             return Ok(());
         }
-        let message = if version > SEARCH_VERSION {
+        let message = if (version ^ self.resumed.unwrap_or(0)) == RULES_VERSION {
+            "the resume token is from a release with other rules for this query"
+        } else if version > SEARCH_VERSION | RULES_VERSION {
             "the resume token is from a release with other time zone data or search ranking"
         } else {
             "the resume token is from a release that ranks searches differently"
@@ -74,9 +82,13 @@ mod tests {
     #[test]
     fn a_token_resumes_only_a_result_of_the_same_version() {
         const REQUEST: u64 = 0x1234;
-        for version in
-            [version(false, false), version(true, false), version(false, true), version(true, true)]
-        {
+        for version in [
+            version(false, false),
+            version(true, false),
+            version(false, true),
+            version(true, true),
+            RULES_VERSION,
+        ] {
             let first = ResultVersion::new(REQUEST, None);
             first.start(version).unwrap();
             let token = first.token_hash(REQUEST);

@@ -297,7 +297,9 @@ impl Producer for Run {
 impl Run {
     /// The version of what the result depends on besides the data.
     pub(crate) fn result_version(&self) -> u64 {
-        result_version::version(self.calls(&[SEARCH]), self.calls(&CALENDAR))
+        let checked = self.prepared.checked();
+        let rules = if checked.departures.is_empty() { 0 } else { result_version::RULES_VERSION };
+        result_version::version(self.calls(&[SEARCH]), self.calls(&CALENDAR)) | rules
     }
 
     /// Whether the query calls a function whose name starts with one of `names`. A nested query, which includes a
