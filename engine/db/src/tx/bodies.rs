@@ -18,7 +18,7 @@ use crate::tx::places::FactPlaces;
 ///
 /// A body of 0.3.0 that is asserted again stays as it is if the current rules do not affect it. During an upgrade, it also
 /// stays if they reject it, so that an application which transacts its schema can still start.
-pub(super) fn to_assert(db: &Db, functions: &dyn Functions, text: Arc<str>) -> Result<Arc<str>> {
+pub(super) fn asserted_value(db: &Db, functions: &dyn Functions, text: Arc<str>) -> Result<Arc<str>> {
     if body_mark::is_settled(&text) || db.is_replica() {
         return Ok(text);
     }
@@ -32,7 +32,7 @@ pub(super) fn to_assert(db: &Db, functions: &dyn Functions, text: Arc<str>) -> R
 }
 
 /// The stored value that `text` refers to in a retraction or a comparison.
-pub(super) fn to_match(db: &Db, text: Arc<str>) -> Result<Arc<str>> {
+pub(super) fn matched_value(db: &Db, text: Arc<str>) -> Result<Arc<str>> {
     Ok(if body_mark::is_settled(&text) || is_stored(db, &text)? { text } else { marked(&text) })
 }
 

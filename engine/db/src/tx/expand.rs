@@ -232,9 +232,9 @@ impl<'a> Expander<'a> {
                 let subject = self.entity(e)?;
                 let object = self.object(attribute, v)?;
                 let object = if added {
-                    self.installed(attribute, object)
+                    self.asserted_value(attribute, object)
                 } else {
-                    self.stored_as(attribute, object)
+                    self.matched_value(attribute, object)
                 }?;
                 self.push(subject, attribute, object, added)?;
                 self.back(outer);

@@ -46,10 +46,10 @@ impl Expander<'_> {
 
     /// The value to assert for `object`, which is different only for the body of a function.
     #[inline]
-    pub(super) fn installed(&self, attribute: &Attribute, object: Object) -> Result<Object> {
+    pub(super) fn asserted_value(&self, attribute: &Attribute, object: Object) -> Result<Object> {
         match object {
             Object::Value(Value::String(text)) if attribute.id == attr::FN => {
-                bodies::to_assert(self.whole, self.caller.functions, text)
+                bodies::asserted_value(self.whole, self.caller.functions, text)
                     .map(|text| Object::Value(Value::String(text)))
             }
             object => Ok(object),
@@ -58,10 +58,10 @@ impl Expander<'_> {
 
     /// The value that `object` matches in a retraction or a comparison.
     #[inline]
-    pub(super) fn stored_as(&self, attribute: &Attribute, object: Object) -> Result<Object> {
+    pub(super) fn matched_value(&self, attribute: &Attribute, object: Object) -> Result<Object> {
         match object {
             Object::Value(Value::String(text)) if attribute.id == attr::FN => {
-                bodies::to_match(self.whole, text).map(|text| Object::Value(Value::String(text)))
+                bodies::matched_value(self.whole, text).map(|text| Object::Value(Value::String(text)))
             }
             object => Ok(object),
         }

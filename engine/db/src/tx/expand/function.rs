@@ -111,13 +111,13 @@ impl Expander<'_> {
                 .at(new.span)
                 .hint("retract the value instead"));
         }
-        let new = self.object(attribute, new).and_then(|new| self.installed(attribute, new))?;
+        let new = self.object(attribute, new).and_then(|new| self.asserted_value(attribute, new))?;
         if is_composite(attribute) {
             return Ok(());
         }
         let expected = match &old.node {
             Node::Nil => None,
-            _ => Some(self.object(attribute, old).and_then(|old| self.stored_as(attribute, old))?),
+            _ => Some(self.object(attribute, old).and_then(|old| self.matched_value(attribute, old))?),
         };
         if let Some(guard) = self.caller.guard
             && self.db.values(subject, attribute.id)?.is_empty()

@@ -142,7 +142,7 @@ impl<'a> Expander<'a> {
             Node::Map(entries) if attribute.is_ref() || attribute.value_type.is_none() => {
                 self.nested(subject, attribute, value, entries)?
             }
-            _ => self.object(attribute, value).and_then(|object| self.installed(attribute, object))?,
+            _ => self.object(attribute, value).and_then(|object| self.asserted_value(attribute, object))?,
         };
         self.push(subject, attribute, object, true)
     }
