@@ -5,6 +5,7 @@ use annals_edn::{Code, Dialect, Error, Kind, body_mark, read_one};
 
 use crate::prepared::Prepared;
 use crate::prepared::dialects::Dialects;
+use crate::syntax::check::mistakes::check_parameters;
 use crate::syntax::stored::ask::BodyQuery;
 use crate::syntax::stored::body::{Body, invalid_query};
 use crate::syntax::stored::renames::following_renames;
@@ -58,16 +59,17 @@ pub(crate) fn review(db: &Db, text: &str) -> Result<Option<RuleChange>, Error> {
     };
     let mut difference = None;
     for (part, query) in body.queries() {
-        match prepare(db, query, Dialect::Native)? {
+        let checked = |prepared: Prepared| {
+            check_parameters(&prepared.checked().query, &body.unused_parameters(query)).map(|()| prepared)
+        };
+        match prepare(db, query, Dialect::Native)?.and_then(checked) {
             Ok(prepared) => {
                 let departure = prepared.checked().departures.first();
                 difference = difference.or(departure.map(|it| format!("{part}: {}", it.message)));
             }
-            Err(error) if prepare(db, query, Dialect::Compatible)?.is_ok() => {
-                return Ok(Some(RuleChange::Rejected(invalid_query(part, &error))));
-            }
             // What it needs may be defined later, and it is then reviewed again.
-            Err(_) => {}
+            Err(error) if is_undefined(&error) && prepare(db, query, Dialect::Compatible)?.is_err() => {}
+            Err(error) => return Ok(Some(RuleChange::Rejected(invalid_query(part, &error)))),
         }
     }
     Ok(difference.map(RuleChange::Differs))
@@ -84,6 +86,10 @@ fn prepare(db: &Db, query: &BodyQuery, dialect: Dialect) -> Result<Result<Prepar
         }
         prepared => Ok(prepared),
     }
+}
+
+fn is_undefined(error: &Error) -> bool {
+    matches!(error.code(), Code::NotAnEntity | Code::UnknownFunction | Code::AttributeNotIndexed)
 }
 
 fn outdated(name: &Keyword, change: &RuleChange) -> Error {

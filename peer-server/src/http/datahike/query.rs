@@ -1,5 +1,6 @@
-//! The functions `q` and `query-stats`. `patterns` adapts the query, and `results` streams its result.
+//! The functions `q` and `query-stats`. `patterns` and `comparisons` adapt the query, and `results` streams its result.
 
+mod comparisons;
 mod patterns;
 mod results;
 
@@ -57,30 +58,39 @@ fn for_caller(error: Error, is_rewritten: bool) -> Error {
 
 /// The request, and the caller's query if the request has a rewritten one.
 async fn request(call: &mut Call, want_stats: bool) -> Result<(v1::QueryRequest, Option<String>)> {
-    let (mut request, rewrite) = call.arguments(read).await?;
+    let ReadQuery { mut request, rewrite, original } = call.arguments(read).await?;
     request.options.get_or_insert_default().want_stats = want_stats;
     call.is_in_url &= request.inputs.iter().any(|input| database_of(input).is_some());
-    let Some(rewrite) = rewrite else { return Ok((request, None)) };
+    let Some(rewrite) = rewrite else { return Ok((request, original)) };
     let mut schemas = Vec::new();
     for at in rewrite.sources() {
         let Some(database) = request.inputs.get(at).and_then(database_of) else { continue };
         schemas.push((at, call.api().describe(&call.caller, database).await?.schema));
     }
     if schemas.is_empty() {
-        return Ok((request, None));
+        return Ok((request, original));
     }
-    let original = std::mem::replace(&mut request.query, rewrite.apply(&schemas).to_string());
-    Ok((request, Some(original)))
+    let replaced = std::mem::replace(&mut request.query, rewrite.apply(&schemas).to_string());
+    Ok((request, original.or(Some(replaced))))
 }
 
-fn read(arguments: &mut Arguments) -> Result<(v1::QueryRequest, Option<Rewrite>)> {
+/// The arguments of a call.
+struct ReadQuery {
+    request: v1::QueryRequest,
+    /// What remains to be rewritten once the schemas are known.
+    rewrite: Option<Rewrite>,
+    /// The caller's query, if that of the request is another.
+    original: Option<String>,
+}
+
+fn read(arguments: &mut Arguments) -> Result<ReadQuery> {
     let mut first = arguments.take("a query")?;
     if first.as_str().is_some_and(|text| text.trim_start().starts_with('{')) {
         first = arguments.strings.or_edn(first, "query")?.0;
     }
     // The client finds the server of a call in this entry if no other argument is a pointer.
     remove(&mut first, "remote-peer");
-    let inputs = match remove(&mut first, "args") {
+    let mut inputs = match remove(&mut first, "args") {
         Some(inputs) => items(inputs, "a vector as :args")?,
         None => arguments.take_rest(),
     };
@@ -94,15 +104,19 @@ fn read(arguments: &mut Arguments) -> Result<(v1::QueryRequest, Option<Rewrite>)
     }
     without_schema(&mut query);
     // The server reports syntax errors, with their position.
-    let parsed = query.as_str().and_then(|text| edn::read(text).ok());
-    let rewrite = Rewrite::of(parsed.as_ref().unwrap_or(&query));
-    let query = text_of(query);
+    let mut parsed = query.as_str().and_then(|text| edn::read(text).ok()).unwrap_or_else(|| query.clone());
+    let (query, original) = match comparisons::compare_idents(&mut parsed, &mut inputs) {
+        true => (parsed.to_string(), Some(text_of(query))),
+        false => (text_of(query), None),
+    };
+    let rewrite = Rewrite::of(&parsed);
     if query.len() > QUERY_BYTES {
         let message = format!("the query exceeds the maximum of {QUERY_BYTES} bytes");
         return Err(Error::new(Code::MessageTooLarge, message).hint("pass large collections as inputs"));
     }
     let inputs = inputs.into_iter().map(input).collect::<Result<_>>()?;
-    Ok((v1::QueryRequest { query, inputs, options, positional: true, ..Default::default() }, rewrite))
+    let request = v1::QueryRequest { query, inputs, options, positional: true, ..Default::default() };
+    Ok(ReadQuery { request, rewrite, original })
 }
 
 /// Reads the other entries of the map that has `:query`.

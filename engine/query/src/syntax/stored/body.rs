@@ -131,6 +131,16 @@ impl Body {
         Ok(())
     }
 
+    /// The variables of the parameters that `query` does not mention, if it is a predicate or a query function. The template
+    /// of a transaction function can use them instead.
+    pub(crate) fn unused_parameters(&self, query: &BodyQuery) -> Vec<Symbol> {
+        if matches!(self.kind, FunctionKind::Transaction(_)) {
+            return Vec::new();
+        }
+        let is_unused = |param: &&FunctionParam| query.params.iter().all(|(used, _)| *used != param.number);
+        self.params.iter().filter(is_unused).flat_map(|param| param.vars.clone()).collect()
+    }
+
     /// Its queries, each with the part that it comes from.
     pub(crate) fn queries(&self) -> impl Iterator<Item = (&'static str, &BodyQuery)> {
         let requirements = self.require.iter().map(|requirement| (":require", &requirement.ask));

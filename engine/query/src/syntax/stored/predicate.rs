@@ -70,11 +70,8 @@ impl Predicate {
 
     /// The variables of the parameters that no clause mentions.
     pub(crate) fn unused(&self) -> Vec<Symbol> {
-        let declared = self.stored.iter().flat_map(|(_, body)| &body.params);
-        declared
-            .filter(|param| self.params[param.number].is_none())
-            .flat_map(|param| param.vars.clone())
-            .collect()
+        let unused = |(_, body): &(Keyword, Body)| body.ask.as_ref().map(|ask| body.unused_parameters(ask));
+        self.stored.as_ref().and_then(unused).unwrap_or_default()
     }
 
     /// # Errors

@@ -161,7 +161,7 @@ fn built_in() -> impl Iterator<Item = EntityId> {
 }
 
 /// The elements of a section of a query in map or vector form.
-fn section<'a>(query: &'a Edn, name: &str) -> Option<&'a [Edn]> {
+pub(super) fn section<'a>(query: &'a Edn, name: &str) -> Option<&'a [Edn]> {
     match query.as_seq() {
         Some(items) => Some(&items[range_of(items, name)?]),
         None => query.get(name)?.as_seq(),
@@ -169,7 +169,7 @@ fn section<'a>(query: &'a Edn, name: &str) -> Option<&'a [Edn]> {
 }
 
 /// The vector that contains the clauses, and their range in it.
-fn where_mut(query: &mut Edn) -> Option<(&mut Vec<Edn>, Range<usize>)> {
+pub(super) fn where_mut(query: &mut Edn) -> Option<(&mut Vec<Edn>, Range<usize>)> {
     match &mut query.node {
         Node::Vector(items) | Node::List(items) => range_of(items, "where").map(|range| (items, range)),
         Node::Map(entries) => match &mut entries.iter_mut().find(|(key, _)| is_keyword(key, "where"))?.1.node
@@ -192,7 +192,7 @@ fn collect_symbols<'a>(form: &'a Edn, symbols: &mut HashSet<&'a str>) {
     form.as_seq().unwrap_or_default().iter().for_each(|item| collect_symbols(item, symbols));
 }
 
-fn symbol(form: &Edn) -> Option<&str> {
+pub(super) fn symbol(form: &Edn) -> Option<&str> {
     form.as_symbol().map(|symbol| symbol.as_str())
 }
 
@@ -201,6 +201,6 @@ fn is_blank(form: &Edn) -> bool {
 }
 
 /// Whether an element is a variable or blank.
-fn is_open(form: &Edn) -> bool {
+pub(super) fn is_open(form: &Edn) -> bool {
     is_blank(form) || symbol(form).is_some_and(|name| name.starts_with('?'))
 }
