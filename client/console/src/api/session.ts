@@ -7,6 +7,8 @@ export interface Session {
   /** Why the server asks for a credential. */
   rejection?: string;
   isDisconnected: boolean;
+  /** Whether a draft is only in memory, because the browser has not stored it. */
+  hasUnsavedInput: boolean;
   signIns: number;
   /** Grows with each reconnection, after which failed reads are worth repeating. */
   epoch: number;
@@ -26,6 +28,7 @@ const listeners = new Set<() => void>();
 let current: Session = {
   credential: stored("sessionStorage", "credential") ?? "",
   isDisconnected: false,
+  hasUnsavedInput: false,
   signIns: 0,
   epoch: 0,
 };
@@ -83,6 +86,10 @@ export function reportRejection(rejection: string): void {
 export function reportConnection(isConnected: boolean): void {
   if (current.isDisconnected !== isConnected) return;
   update({ isDisconnected: !isConnected, epoch: current.epoch + Number(isConnected) });
+}
+
+export function reportStorage(hasUnsavedInput: boolean): void {
+  if (current.hasUnsavedInput !== hasUnsavedInput) update({ hasUnsavedInput });
 }
 
 /** Signs in with the link that `annals dev` prints, and removes the key from the address. */

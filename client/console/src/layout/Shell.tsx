@@ -6,12 +6,17 @@ import { Page } from "../components/Page.tsx";
 import { Async } from "../components/States.tsx";
 import { sentence } from "../model/format.ts";
 import { DatabaseContext, useOpenDatabase } from "../state/database.ts";
+import { useOwnsAddress } from "../state/owner.ts";
 import { useRoute } from "../state/route.ts";
 import { Header } from "./Header.tsx";
 import { DATABASE_SCREENS, SERVER_SCREENS, START } from "./screens.ts";
 import { Sidebar } from "./Sidebar.tsx";
 
 export function Shell() {
+  return useOwnsAddress() && <Screens />;
+}
+
+function Screens() {
   const route = useRoute();
   const name = route.get("db");
   const isNamed = ({ name }: { name: string }) => name === route.screen;
@@ -33,6 +38,7 @@ export function Shell() {
         <Sidebar current={screen} onSkip={() => main.current?.focus()} />
         <Header database={dataScreen && name} hasTime={database !== undefined}>
           <Banner error={database && opened.error} />
+          <StorageBanner />
         </Header>
         <main ref={main} tabIndex={-1}>
           <Boundary key={`${screen.name} ${database?.snapshot.incarnation}`}>
@@ -59,6 +65,19 @@ function Banner({ error }: { error?: Error }) {
       <span>
         <strong>{isDisconnected ? "Disconnected" : sentence(error?.message ?? "")}.</strong> What you see may be out of
         date. Retrying…
+      </span>
+    </div>
+  );
+}
+
+function StorageBanner() {
+  if (!useSession().hasUnsavedInput) return null;
+  return (
+    <div className="banner" role="alert">
+      <Icon name="alert" />
+      <span>
+        <strong>The browser's storage is full or disabled.</strong> A reload loses your input, and the record of a
+        transaction that is not confirmed.
       </span>
     </div>
   );

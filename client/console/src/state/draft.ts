@@ -1,6 +1,5 @@
-import { useEffect, useState } from "react";
-import { store, stored } from "../api/storage.ts";
-import { useRoute } from "./route.ts";
+import { useState } from "react";
+import { hasEditMark, useEditMark, useOwnStore } from "./owner.ts";
 
 interface Draft {
   /** The text in the address, of which this is an edit. */
@@ -10,36 +9,28 @@ interface Draft {
 
 type Change = (text: string) => void;
 
-/** The state of an entry in the browser's history whose text has been edited. */
-const EDITED = "edited";
-
 /**
  * The text of an editor. It starts as that of the address, or else as it was last typed in this tab. An edit survives
  * a reload and the Back button, but following the same link again shows the link's own text. `discard` clears the draft
  * if it still equals its argument.
  */
-export function useDraft(key: string, linked: string | undefined): [text: string, change: Change, discard: Change] {
-  const [draft, setDraft] = useState<Draft>(() => {
-    const saved = read(key);
-    const isResumed = linked === undefined || (linked === saved.linked && history.state === EDITED);
+export function useDraft(name: string, linked: string | undefined): [text: string, change: Change, discard: Change] {
+  const store = useOwnStore<Draft>(name);
+  const resume = (): Draft => {
+    const saved = store.read() ?? { text: "" };
+    const isResumed = linked === undefined || (linked === saved.linked && hasEditMark(name));
     return { linked, text: isResumed ? saved.text : linked };
-  });
-  if (draft.linked !== linked) setDraft({ linked, text: linked ?? read(key).text });
-  const [route, isEdited] = [useRoute(), linked !== undefined && draft.text !== linked];
-  useEffect(() => {
-    if (isEdited) history.replaceState(EDITED, "");
-  }, [route, isEdited]);
+  };
+  const [draft, setDraft] = useState(resume);
+  if (draft.linked !== linked) setDraft(resume());
+  useEditMark(name, linked !== undefined && draft.text !== linked);
   const change = (text: string) => {
-    write(key, { linked, text });
+    store.write({ linked, text });
     setDraft({ linked, text });
   };
   const discard = (text: string) => {
-    if (read(key).text === text) write(key, { text: "" });
+    if (store.read()?.text === text) store.write(undefined);
     if (draft.text === text) setDraft({ linked, text: "" });
   };
   return [draft.text, change, discard];
 }
-
-const read = (key: string) => JSON.parse(stored("sessionStorage", key) ?? '{"text":""}') as Draft;
-
-const write = (key: string, draft: Draft) => store("sessionStorage", key, JSON.stringify(draft));

@@ -1,10 +1,10 @@
 // Commits a transaction at most once, also across lost responses and reloads.
 import { useEffect, useRef, useState } from "react";
 import { Problem } from "../../api/http.ts";
-import { store, stored } from "../../api/storage.ts";
 import type { Report } from "../../api/types.ts";
 import { isUnknownOutcome, transact } from "../../api/write.ts";
 import { useDatabase } from "../../state/database.ts";
+import { useOwnStore } from "../../state/owner.ts";
 import { pathOf } from "./preview.ts";
 
 export interface Sent {
@@ -37,10 +37,8 @@ export const isConflict = (error: unknown): boolean => error instanceof Problem 
 
 export function useCommit(onCommitted: (text: string) => void, onConflict: () => void): Commit {
   const { latest, refresh } = useDatabase();
-  const key = `unconfirmed.${latest.incarnation}`;
-  const [sent, setSent] = useState(
-    () => (JSON.parse(stored("sessionStorage", key) ?? "null") as Sent | null) ?? undefined,
-  );
+  const store = useOwnStore<Sent>(`unconfirmed.${latest.incarnation}`);
+  const [sent, setSent] = useState(store.read);
   const [state, setState] = useState<Pick<Commit, "isBusy" | "failure" | "report">>({ isBusy: false });
   // Unset while the screen is not shown.
   const notify = useRef<typeof onCommitted>(undefined);
@@ -50,7 +48,7 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
   });
 
   const remember = (sent: Sent | undefined) => {
-    store("sessionStorage", key, sent && JSON.stringify(sent));
+    store.write(sent);
     setSent(sent);
   };
   const send = async (previewed: Previewed, renew?: Renew, retries = MAX_RETRIES): Promise<void> => {
