@@ -1,10 +1,10 @@
 // Examples, and the queries that were saved in this browser. Results are never stored.
 import { useState } from "react";
-import { store, stored } from "../../api/storage.ts";
+import { stored, tryStore } from "../../api/storage.ts";
 import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
 import { Form } from "../../components/Form.tsx";
-import { Failure } from "../../components/States.tsx";
+import { Failure, Notice } from "../../components/States.tsx";
 import { useDatabase } from "../../state/database.ts";
 import { type Parameters, useRoute } from "../../state/route.ts";
 import { ExampleList } from "../start/Overview.tsx";
@@ -36,15 +36,19 @@ function SavedDialog({ edited, onClose }: { edited: Parameters; onClose: () => v
   const read = () => JSON.parse(stored("localStorage", key) ?? "[]") as Saved;
   const [saved, setSaved] = useState(read);
   const [isFull, setFull] = useState(false);
+  const [takenName, setTakenName] = useState<string>();
   // Another tab may have saved a query since this list was read.
   const change = (name: string, added: Saved) => {
-    setFull(!store("localStorage", key, JSON.stringify([...added, ...read().filter(([other]) => other !== name)])));
+    setFull(!tryStore("localStorage", key, JSON.stringify([...added, ...read().filter(([other]) => other !== name)])));
     setSaved(read());
+    setTakenName(undefined);
   };
+  const save = (name: string) => change(name, [[name, edited]]);
+  const saveNew = (name: string) => (read().some(([other]) => other === name) ? setTakenName(name) : save(name));
   return (
     <Dialog title="Saved queries" onClose={onClose}>
       <div className="stack">
-        <Form className="row" onSubmit={(field) => change(field("name"), [[field("name"), edited]])}>
+        <Form className="row" onSubmit={(field) => saveNew(field("name"))}>
           <input
             name="name"
             className="grow"
@@ -57,7 +61,14 @@ function SavedDialog({ edited, onClose }: { edited: Parameters; onClose: () => v
             Save
           </Button>
         </Form>
-        {isFull && <Failure error={new Error("the browser's storage is full or disabled")} />}
+        {takenName !== undefined && (
+          <Notice kind="warning">
+            <div className="row spread">
+              A saved query already has the name {takenName}.<Button onClick={() => save(takenName)}>Replace</Button>
+            </div>
+          </Notice>
+        )}
+        {isFull && <Failure error={new Error("nothing was saved: the browser's storage is full or disabled")} />}
         {saved.map(([name, parameters]) => (
           <div key={name} className="row spread">
             <a href={route.to("query", parameters)} onClick={onClose}>
