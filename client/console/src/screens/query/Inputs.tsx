@@ -1,5 +1,5 @@
 // One field for each element of `:in`.
-import { useState } from "react";
+import { useDraft } from "../../state/draft.ts";
 
 interface Props {
   names: string[];
@@ -8,12 +8,10 @@ interface Props {
   onSubmit: () => void;
 }
 
-/** The values of the fields, which start again from those of the address when that changes. */
-export function useInputs(linked: string[]): [string[], (values: string[]) => void] {
-  const from = JSON.stringify(linked);
-  const [edit, setEdit] = useState({ from, values: linked });
-  if (edit.from !== from) setEdit({ from, values: linked });
-  return [edit.values, (values) => setEdit({ from, values })];
+/** The values of the fields. They are a draft, like the text of the query whose address has `linked`. */
+export function useInputs(database: string, linked: string[] | undefined): [string[], Props["onChange"]] {
+  const [json, setJson] = useDraft(`inputs.${database}`, linked && JSON.stringify(linked));
+  return [JSON.parse(json || "[]") as string[], (values) => setJson(JSON.stringify(values))];
 }
 
 export function Inputs({ names, values, onChange, onSubmit }: Props) {

@@ -15,8 +15,10 @@ import { Export } from "./Export.tsx";
 import { loadPage, type QuerySpec, type ResultPage } from "./run.ts";
 import { useQueryLoad } from "./useQueryLoad.ts";
 
-interface Props {
+export interface ResultsProps {
   spec: QuerySpec;
+  /** Whether the editor has changed since `spec` was run. */
+  isEdited: boolean;
   isChart: boolean;
   onError: (error?: Error) => void;
   /** It must be stable across renders. */
@@ -31,7 +33,7 @@ interface Position {
 }
 
 /** Holds one page at a time, so a result of any size needs the same memory. */
-export function Results({ spec, isChart, onError, onWarnings }: Props) {
+export function Results({ spec, isEdited, isChart, onError, onWarnings }: ResultsProps) {
   const { snapshot, schema } = useDatabase();
   const time = snapshot.isLive || snapshot.t;
   const [visited, setVisited] = useState<{ time: typeof time; positions: Position[] }>({ time, positions: [] });
@@ -55,7 +57,7 @@ export function Results({ spec, isChart, onError, onWarnings }: Props) {
     const visit = (positions: Position[]) => () => loaded.isLoading || setVisited({ time, positions });
     return (
       <LabelsContext value={page.labels}>
-        <Export spec={spec} snapshot={page.snapshot} found={page.found} />
+        {!isEdited && <Export spec={spec} snapshot={page.snapshot} found={page.found} />}
         <Warnings warnings={page.warnings} />
         {rows.length === 0 ? (
           <Empty icon="search" title="The query has no results" />
