@@ -45,6 +45,10 @@ export class Problem extends Error {
   }
 }
 
+/** Whether a principal has cancelled the request, and not a failure. */
+export const isCancelledByCaller = (error: unknown): error is Problem =>
+  error instanceof Problem && error.body.code === "CANCELLED" && error.body.details?.["cancelled-by"] !== undefined;
+
 export interface RequestOptions {
   method?: "PUT" | "DELETE";
   /** An object is sent as JSON, and a string as EDN. */

@@ -35,7 +35,7 @@ function LoadedPlan({ spec, onError }: Props) {
     (await reader.read<Page<{ plan: Plan }>>("explain", bodyOf(spec, `:analyze ${!isCancelled}`))).result.plan;
   const loaded = useQueryLoad(String(isCancelled), false, read, onError);
   return (
-    <Cancellable isRunning={loaded.isLoading && !isCancelled} isCancelled={false} onCancel={() => setCancelled(true)}>
+    <Cancellable isRunning={loaded.isLoading && !isCancelled} onCancel={() => setCancelled(true)}>
       <Async loaded={loaded}>{(plan) => <PlanTree plan={plan} />}</Async>
     </Cancellable>
   );

@@ -1,4 +1,5 @@
 import { useEffect, useState } from "react";
+import { isCancelledByCaller } from "../../api/http.ts";
 import { Reader, type Snapshot } from "../../api/reader.ts";
 import type { Warning } from "../../api/types.ts";
 import { Async, Empty } from "../../components/States.tsx";
@@ -39,14 +40,16 @@ export function Results({ spec, isEdited, isChart, onError, onWarnings }: Result
   const [visited, setVisited] = useState<{ time: typeof time; positions: Position[] }>({ time, positions: [] });
   const positions = visited.time === time ? visited.positions : [];
   const position = positions.at(-1);
-  const [isCancelled, setCancelled] = useState(false);
+  const [cancellation, setCancellation] = useState<string>();
   const isWatched = useRoute().get("watch") === "true" && !position;
   const read = async (reader: Reader) => {
-    if (isCancelled) return undefined;
+    if (cancellation) return undefined;
     const source = position ? new Reader(position.snapshot, reader.signal) : reader;
     return { ...(await loadPage(source, schema, spec, position?.resume)), offset: position?.offset ?? 0 };
   };
-  const loaded = useQueryLoad(`${isCancelled} ${position?.resume}`, isWatched, read, onError);
+  const loaded = useQueryLoad(`${cancellation} ${position?.resume}`, isWatched, read, onError);
+  // A query that is cancelled from the activity screen must not start again with the next transaction.
+  if (!cancellation && isCancelledByCaller(loaded.error)) setCancellation(loaded.error.message);
   const warnings = loaded.data?.warnings;
   useEffect(() => {
     onWarnings(warnings && { text: spec.text, warnings });
@@ -82,7 +85,11 @@ export function Results({ spec, isEdited, isChart, onError, onWarnings }: Result
     );
   };
   return (
-    <Cancellable isRunning={loaded.isLoading} isCancelled={isCancelled} onCancel={() => setCancelled(true)}>
+    <Cancellable
+      isRunning={loaded.isRunning}
+      cancellation={cancellation}
+      onCancel={() => setCancellation("the query was cancelled")}
+    >
       <Async loaded={loaded}>{(page) => page && show(page)}</Async>
     </Cancellable>
   );
