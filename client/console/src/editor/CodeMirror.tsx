@@ -1,4 +1,10 @@
-import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
+import {
+  acceptCompletion,
+  autocompletion,
+  closeBrackets,
+  closeBracketsKeymap,
+  moveCompletionSelection,
+} from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching } from "@codemirror/language";
 import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
@@ -26,7 +32,7 @@ export default function CodeMirror(props: EditorProps) {
     const root = host.current?.shadowRoot ?? host.current?.attachShadow({ mode: "open" });
     const own = [
       { key: "Mod-Enter", run: () => (latest().onSubmit?.(), true) },
-      { key: "Tab", run: acceptCompletion },
+      { key: "Tab", run: acceptBestCompletion },
     ];
     const editor = new EditorView({
       doc: latest().text,
@@ -35,7 +41,11 @@ export default function CodeMirror(props: EditorProps) {
       extensions: [
         [lineNumbers(), history(), drawSelection(), bracketMatching(), closeBrackets(), placeholder(hint)],
         [language, theme, EditorView.lineWrapping],
-        autocompletion({ override: [(context) => completions(context, latest().schema)], icons: false }),
+        autocompletion({
+          override: [(context) => completions(context, latest().schema)],
+          icons: false,
+          selectOnOpen: false,
+        }),
         keymap.of([...own, ...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap]),
         EditorView.contentAttributes.of({ "aria-label": label, tabindex: "0" }),
         EditorView.updateListener.of(({ docChanged, state, transactions }) => {
@@ -67,6 +77,10 @@ export default function CodeMirror(props: EditorProps) {
 
   return <div ref={host} />;
 }
+
+/** No completion is selected at first, so that Enter starts a new line. Tab then takes the first one. */
+const acceptBestCompletion = (editor: EditorView): boolean =>
+  acceptCompletion(editor) || (moveCompletionSelection(true)(editor) && acceptCompletion(editor));
 
 function diagnostics(text: string, error: Error | undefined, warnings: Warning[] = []): Diagnostic[] {
   if (error instanceof Problem) return underline(text, "error", { ...error.body, message: error.body.detail });
