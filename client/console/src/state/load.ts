@@ -84,6 +84,14 @@ export function useDebounced<T>(value: T, delayMs: number): T {
   return settled;
 }
 
+/** Calls `onChange` while rendering a new `value`, so that it can update the state of the same component in time. */
+export function useChange<T>(value: T, onChange: () => void): void {
+  const [last, setLast] = useState(value);
+  if (last === value) return;
+  setLast(value);
+  onChange();
+}
+
 /** The state of something that the user starts, such as a download. */
 export function useAction(): { run: (action: () => Promise<void>) => void; isBusy: boolean; error?: Error } {
   const [state, setState] = useState<{ isBusy: boolean; error?: Error }>({ isBusy: false });

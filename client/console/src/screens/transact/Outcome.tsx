@@ -17,7 +17,7 @@ import type { Preview } from "./preview.ts";
 export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> }) {
   const { data, error, isLoading } = loaded;
   return (
-    <Card title="Preview" detail={data && plural(data.changes.length, "change")}>
+    <Card title="Preview" detail={data && !isLoading && plural(data.changes.length, "change")}>
       {!data && !error && !isLoading ? (
         <Empty icon="edit" title="Write a transaction to see what it would change">
           <p>Add row, Edit, Delete, Restore and Revert write one for you.</p>
@@ -63,9 +63,15 @@ function describeDeletion(changes: Change[], deleted: Set<Id>): string {
   return `This deletes ${new Intl.ListFormat("en").format(counts)}.${rest}`;
 }
 
-export function Committed({ report, hasDetails }: { report: Report; hasDetails: boolean }) {
+/** With `hasDraft`, the editor has another text, which must not appear to be committed. */
+export function Committed({ report, hasDraft }: { report: Report; hasDraft: boolean }) {
   const { t, replayed } = report;
   const { snapshot } = useDatabase();
+  if (hasDraft) {
+    return (
+      <Notice>Your previous text was committed as transaction {t}. The text in the editor is not committed.</Notice>
+    );
+  }
   return (
     <>
       <Notice kind="success">
@@ -74,7 +80,7 @@ export function Committed({ report, hasDetails }: { report: Report; hasDetails: 
           : `Committed as transaction ${t}.`}
       </Notice>
       <Warnings warnings={report.warning_details} />
-      {hasDetails && t <= snapshot.t && <TransactionDetails key={t} t={t} />}
+      {t <= snapshot.t && <TransactionDetails key={t} t={t} />}
     </>
   );
 }

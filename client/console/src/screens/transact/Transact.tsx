@@ -8,7 +8,7 @@ import { Editor } from "../../editor/Editor.tsx";
 import { missingRole } from "../../model/access.ts";
 import { useCaller, useDatabase } from "../../state/database.ts";
 import { useDraft } from "../../state/draft.ts";
-import { useDebounced, useLoad } from "../../state/load.ts";
+import { useChange, useDebounced, useLoad } from "../../state/load.ts";
 import { replace, useRoute } from "../../state/route.ts";
 import { isConflict, useCommit } from "./commit.ts";
 import { Committed, PreviewCard } from "./Outcome.tsx";
@@ -19,7 +19,8 @@ const PREVIEW_DELAY_MS = 300;
 
 export function Transact() {
   const [route, { snapshot, latest, schema }] = [useRoute(), useDatabase()];
-  const [text, setText, discard] = useDraft(`transact.${latest.name}`, route.get("data"));
+  const linked = route.get("data");
+  const [text, setText, discard] = useDraft(`transact.${latest.name}`, linked);
   const settled = useDebounced(text, PREVIEW_DELAY_MS);
   const preview = useLoad(settled, (signal) => loadPreview(latest, schema, settled, signal), latest.t);
   const [confirming, setConfirming] = useState<string>();
@@ -30,6 +31,8 @@ export function Transact() {
   };
   const commit = useCommit(onCommitted, preview.reload);
   const { unconfirmed, failure } = commit;
+  // The report of a commit ends with the next edit or link, such as its own Revert.
+  useChange(linked, () => linked !== undefined && commit.forgetReport());
 
   const obstacle = missingRole(useCaller(), latest.name, "writer");
   const previewed = preview.data?.text === text && !preview.error && !preview.isLoading ? preview.data : undefined;
@@ -47,7 +50,7 @@ export function Transact() {
           text={text}
           failure={preview.error && { text: settled, error: preview.error }}
           warned={preview.data}
-          onChange={setText}
+          onChange={(text) => (setText(text), commit.forgetReport())}
           onSubmit={submit}
         />
         <div className="toolbar top">
@@ -67,8 +70,10 @@ export function Transact() {
           onDismiss={(isCommitted) => (commit.dismiss(isCommitted), isCommitted && onCommitted(unconfirmed.text))}
         />
       )}
-      {commit.report && !unconfirmed && <Committed report={commit.report} hasDetails={!text} />}
-      {!unconfirmed && (text || !commit.report) && <PreviewCard loaded={preview} />}
+      {commit.report && !unconfirmed && <Committed report={commit.report} hasDraft={text !== ""} />}
+      {!unconfirmed && (text || !commit.report) && (
+        <PreviewCard loaded={{ ...preview, isLoading: preview.isLoading || settled !== text }} />
+      )}
       {confirming !== undefined && (
         <ConfirmDialog
           title="Erase data permanently"

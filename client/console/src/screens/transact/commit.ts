@@ -31,6 +31,7 @@ interface Commit {
   dismiss: (isCommitted: boolean) => void;
   failure?: { text: string; error: Error };
   report?: Report;
+  forgetReport: () => void;
 }
 
 export const isConflict = (error: unknown): boolean => error instanceof Problem && error.body.code === "TX_CONFLICT";
@@ -75,7 +76,8 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
     remember(sent && !isCommitted ? { ...sent, isDismissed: true } : undefined);
     setState({ isBusy: false });
   };
-  return { ...state, send, dismiss, unconfirmed: state.isBusy || sent?.isDismissed ? undefined : sent };
+  const forgetReport = () => setState((last) => ({ ...last, report: undefined }));
+  return { ...state, send, dismiss, forgetReport, unconfirmed: state.isBusy || sent?.isDismissed ? undefined : sent };
 }
 
 /** `crypto.randomUUID` does not exist on a page that is served over plain HTTP. */
