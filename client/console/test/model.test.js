@@ -7,7 +7,7 @@ const load = async (path) => (await runnerImport(new URL(`../src/${path}.ts`, im
 const { netChanges } = await load("model/changes");
 const { isSingleForm, offsetOfByte, outline } = await load("model/edn");
 const { excerpt } = await load("model/excerpt");
-const { formatInstant, formatSecond } = await load("model/format");
+const { formatInstant } = await load("model/format");
 const { impliesUtc, inputText, parseInput } = await load("model/input");
 const { requiredOf } = await load("model/required");
 const { isSecret } = await load("model/secrets");
@@ -112,7 +112,6 @@ test("a time is shown with its zone, and a field reads it back", () => {
       [`${edited} UTC`, false, true],
     );
   }
-  assert.equal(formatSecond("2025-01-31T12:00:00.250Z"), "2025-01-31 12:00:00 UTC");
   assert.equal(parseInput("instant", "2025-01-31 12:00+02:00").edn, '#inst "2025-01-31T12:00:00+02:00"');
   assert.ok(!impliesUtc("instant", "2025-01-31 12:00+02:00") && !impliesUtc("string", "2025-01-31"));
 });

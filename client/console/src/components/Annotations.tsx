@@ -1,4 +1,4 @@
-import { formatSecond } from "../model/format.ts";
+import { formatInstant } from "../model/format.ts";
 import type { Transaction } from "../model/transactions.ts";
 import { plain } from "../model/value.ts";
 import { useDatabase } from "../state/database.ts";
@@ -7,11 +7,12 @@ import { ValueView } from "./Value.tsx";
 
 const MAX_SUMMARY_LENGTH = 200;
 
+/** It has the milliseconds, so that entering it as a time selects this transaction. */
 export function CommitTime({ transaction: { instant } }: { transaction: Transaction }) {
   return (
     instant && (
       <time className="instant" dateTime={instant}>
-        {formatSecond(instant)}
+        {formatInstant(instant)}
       </time>
     )
   );

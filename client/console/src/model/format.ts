@@ -13,8 +13,6 @@ export function formatMicroseconds(us: number): string {
 /** An RFC 3339 time in a form that is easier to read, and that a field accepts. */
 export const formatInstant = (instant: string): string => instant.replace("T", " ").replace(/(\.000)?Z$/, " UTC");
 
-export const formatSecond = (instant: string): string => formatInstant(instant).replace(/\.\d+/, "");
-
 /** Server messages start in lower case and have no full stop. */
 export const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 

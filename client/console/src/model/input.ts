@@ -1,13 +1,13 @@
 // Converts between values and what a person types into a field of a known type.
 import { isSingleForm } from "./edn.ts";
 import { formatInstant } from "./format.ts";
+import { parsePeriod } from "./time.ts";
 import { plain, toEdn, typeOf, type Value } from "./value.ts";
 
 export type Parsed = { edn: string; error?: undefined } | { error: string; edn?: undefined };
 
 const INTEGER = /^-?\d+$/;
 const DECIMAL = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
-const INSTANT = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,3})?)?)?(?:Z| UTC|([+-]\d\d:\d\d))?$/;
 const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const NAME = /^[^\s,;"\\()[\]{}]+$/;
 
@@ -44,8 +44,8 @@ export function parseInput(type: string | undefined, typed: string): Parsed {
     case "boolean":
       return when(text === "true" || text === "false", text, "true or false");
     case "instant": {
-      const [, date, time = "00:00", seconds = ":00", zone = "Z"] = INSTANT.exec(text) ?? [];
-      return when(date !== undefined, `#inst "${date}T${time}${seconds}${zone}"`, "a time such as 2025-01-31 12:00");
+      const period = parsePeriod(text);
+      return when(period !== undefined, `#inst "${period?.first}"`, "a time that exists, such as 2025-01-31 12:00");
     }
     case "uuid":
       return when(UUID.test(text), `#uuid "${text}"`, "a UUID");

@@ -1,7 +1,7 @@
 // When transactions were committed, by whom, and their other annotations.
 import { Reader, type Snapshot } from "../api/reader.ts";
 import type { LogEntry, Page } from "../api/types.ts";
-import { parseInput } from "./input.ts";
+import { parsePeriod } from "./time.ts";
 import { field, isObject, plain, transactionId, type Value } from "./value.ts";
 
 export interface Transaction {
@@ -13,6 +13,8 @@ export interface Transaction {
 }
 
 const BUILT_IN = ["db/id", "db/txInstant", "annals/principal", "annals.tx/id"];
+/** RFC 3339 has no later time. */
+const MAX_INSTANT_MS = Date.parse("9999-12-31T23:59:59.999Z");
 
 export async function loadTransactions(reader: Reader, ts: number[]): Promise<Transaction[]> {
   const entities = await reader.pull("[*]", ts.map(transactionId));
@@ -28,16 +30,29 @@ export async function loadTransactions(reader: Reader, ts: number[]): Promise<Tr
 export const countDown = (newest: number, count: number): number[] =>
   Array.from({ length: Math.max(Math.min(count, newest), 0) }, (_, at) => newest - at);
 
-/** The t that a person has typed, or that of the last transaction at or before a typed time. */
+/** The t that a person has typed, or that of the last transaction until the end of a typed second, minute or day. */
 export async function resolveTime(latest: Snapshot, typed: string): Promise<number> {
   if (/^\s*\d+\s*$/.test(typed)) {
     if (Number(typed) > latest.t) throw new Error(`the latest transaction is ${latest.t}`);
     return Number(typed);
   }
-  const milliseconds = Date.parse(parseInput("instant", typed).edn?.split('"')[1] ?? "");
-  if (Number.isNaN(milliseconds))
-    throw new Error("enter the number of a transaction, or a time such as 2025-06-30 12:00");
-  const start = new Date(milliseconds + 1).toISOString();
+  const period = parsePeriod(typed);
+  if (!period) throw new Error("enter the number of a transaction, or a time that exists, such as 2025-06-30 12:00");
+  return lastBefore(latest, Date.parse(period.last) + 1);
+}
+
+/** The t before and the t after the changes between two typed times. A range includes the whole of a typed day. */
+export async function resolveRange(latest: Snapshot, bounds: string[]): Promise<{ from: number; to: number }> {
+  const days = bounds.flatMap((typed) => parsePeriod(typed) ?? []).filter(({ isDay }) => isDay);
+  const ts = await Promise.all([
+    ...bounds.map((typed) => resolveTime(latest, typed)),
+    ...days.map(({ first }) => lastBefore(latest, Date.parse(first))),
+  ]);
+  return { from: Math.min(...ts), to: Math.max(...ts) };
+}
+
+async function lastBefore(latest: Snapshot, milliseconds: number): Promise<number> {
+  const start = new Date(Math.min(milliseconds, MAX_INSTANT_MS)).toISOString();
   const [next] = (await new Reader(latest).read<Page<LogEntry[]>>("log", { start, page_rows: 1 })).result;
   return next ? Math.max(next.t - 1, 0) : latest.t;
 }

@@ -6,7 +6,7 @@ import { Card, Page } from "../../components/Page.tsx";
 import { Async, Empty } from "../../components/States.tsx";
 import { Pager } from "../../components/Table.tsx";
 import { formatCount, sentence } from "../../model/format.ts";
-import { countDown, loadTransactions, resolveTime } from "../../model/transactions.ts";
+import { countDown, loadTransactions, resolveRange } from "../../model/transactions.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useAction } from "../../state/load.ts";
 import { navigate, useRoute } from "../../state/route.ts";
@@ -86,8 +86,8 @@ function Log({ isSelected }: { isSelected: (t: number) => boolean }) {
 function CompareForm({ from, to }: { from?: number; to?: number }) {
   const [route, { snapshot, latest }, action] = [useRoute(), useDatabase(), useAction()];
   const compare = async (texts: string[]) => {
-    const ts = await Promise.all(texts.map((text) => (text ? resolveTime(latest, text) : snapshot.t)));
-    navigate(route.with({ from: Math.min(...ts), to: Math.max(...ts), tx: undefined }));
+    const bounds = texts.map((text) => text || String(snapshot.t));
+    navigate(route.with({ ...(await resolveRange(latest, bounds)), tx: undefined }));
   };
   return (
     <Form className="row" onSubmit={(field) => action.run(() => compare([field("from"), field("to")]))}>
