@@ -254,7 +254,7 @@ test("a table has the entities with any of its attributes, and filters, sorts an
     [{ search: '"( +' }, 0],
     [{ filter: "note/text contains TE 11" }, 6],
     [{ filter: ["note/text unset", "note/rank unset"] }, 20],
-    [{ filter: ["note/tags = :x", "note/text != Note 3"] }, 19],
+    [{ filter: ["note/tags = :x", "note/text != Note 3"] }, 39],
     [{ filter: 'note/text = "] [?x' }, 0],
   ]) {
     await visit(page, "data", { db: "table", ...parameters });

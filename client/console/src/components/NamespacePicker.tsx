@@ -1,4 +1,5 @@
 import { useState } from "react";
+import { containsFolded } from "../model/format.ts";
 import { useDatabase } from "../state/database.ts";
 import { useRoute } from "../state/route.ts";
 
@@ -17,7 +18,7 @@ const reveal = (link: HTMLElement | null) => link?.scrollIntoView({ block: "near
 export function NamespacePicker() {
   const [route, current, { namespaces }] = [useRoute(), useNamespace(), useDatabase().schema];
   const [typed, setTyped] = useState("");
-  const matching = [...namespaces.keys()].filter((name) => name.toLowerCase().includes(typed.toLowerCase()));
+  const matching = [...namespaces.keys()].filter((name) => containsFolded(name, typed));
   return (
     <nav className="picker" aria-label="Namespaces">
       {namespaces.size > SHORT_LIST && (

@@ -130,11 +130,10 @@ async function findNamed(reader: Reader, schema: Schema, namespaces: string[], t
     `${enumeration(namespaces)} [(name ?ident) ?name]`,
     `${enumeration(namespaces)} [(str ?ident) ?name]`,
   ];
-  const query = `[:find ?e (min ?excess) :in $ ?text :where
+  const query = `[:find ?e (min ?excess) :with ?name :in $ ?text :where
     (or-join [?e ?name] ${branches.map((clauses) => `(and ${clauses})`).join(" ")})
-    [(clojure.string/lower-case ?name) ?lower] [(clojure.string/lower-case ?text) ?part]
-    [(clojure.string/includes? ?lower ?part)]
-    [(count ?lower) ?length] [(count ?part) ?typed] [(- ?length ?typed) ?excess]
+    [(sort-key ?name) ?folded] [(sort-key ?text) ?part] [(clojure.string/includes? ?folded ?part)]
+    [(count ?folded) ?length] [(count ?part) ?typed] [(- ?length ?typed) ?excess]
     :order-by (min ?excess) ?e :limit ${MAX_TARGETS}]`;
   const rows = await reader.query<[Value, number][]>(query, [text]);
   return rows.map(([e, excess]) => ({ id: idOf(e), isExact: excess === 0 }));

@@ -5,7 +5,8 @@ import type { Attribute } from "../../model/schema.ts";
 import type { Entry } from "../../model/targets.ts";
 import { formAttributes, newField } from "../form/fields.ts";
 import { RowDialog } from "../form/RowDialog.tsx";
-import type { Filter, TableView } from "./tableQuery.ts";
+import type { Filter } from "./filter.ts";
+import type { TableView } from "./tableQuery.ts";
 
 export function AddRowDialog({ view, onClose }: { view: TableView; onClose: () => void }) {
   const { schema, namespace, filters } = view;

@@ -13,7 +13,8 @@ import { type Entry, resolveEntry } from "../../model/targets.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useAction } from "../../state/load.ts";
 import { navigate, useRoute } from "../../state/route.ts";
-import { type Filter, filterParameter, OPERATOR_NAMES, operatorsOf, type TableView, takesValue } from "./tableQuery.ts";
+import { type Filter, filterParameter, OPERATOR_NAMES, operatorsOf, takesValue } from "./filter.ts";
+import type { TableView } from "./tableQuery.ts";
 
 /** Provides the names of the entities in filters. The address has their ids. */
 export function FilterLabels({ view: { filters }, children }: { view: TableView; children: ReactNode }) {

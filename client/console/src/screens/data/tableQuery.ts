@@ -1,24 +1,17 @@
 // The Datalog behind a table. Its rows are the entities that have any attribute of a namespace.
 import type { Reader } from "../../api/reader.ts";
-import { parseInput } from "../../model/input.ts";
 import { labelAttributes } from "../../model/labels.ts";
 import { loadTargets, type Relation } from "../../model/relations.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { rowSearchClauses } from "../../model/search.ts";
-import { toEdn } from "../../model/value.ts";
 import type { Route } from "../../state/route.ts";
+import { type Filter, filterClauses, isNegation, operatorsOf } from "./filter.ts";
 
 export const PAGE_ROWS = 50;
 /** More columns are shown on request. */
 export const MAX_COLUMNS = 24;
 /** One more than a cell shows. */
 const MAX_VALUES = 4;
-
-export interface Filter {
-  attribute: Attribute;
-  operator: string;
-  text: string;
-}
 
 export interface TableView {
   namespace: string;
@@ -37,31 +30,6 @@ export interface TableView {
   sort?: { attribute: Attribute; isDescending: boolean };
   offset: number;
 }
-
-const EXISTENCE = ["set", "unset"];
-export const OPERATOR_NAMES = new Map(
-  Object.entries({
-    "=": "is",
-    "!=": "is not",
-    contains: "contains",
-    "<": "<",
-    "<=": "≤",
-    ">": ">",
-    ">=": "≥",
-    set: "is set",
-    unset: "is not set",
-  }),
-);
-
-export function operatorsOf({ type }: Attribute): string[] {
-  const order = type === "ref" || type === "boolean" || type === "bytes" ? [] : ["<", "<=", ">", ">="];
-  return ["=", "!=", ...(type === "string" ? ["contains"] : []), ...order, ...EXISTENCE];
-}
-
-export const takesValue = (operator: string): boolean => !EXISTENCE.includes(operator);
-
-export const filterParameter = ({ attribute, operator, text }: Filter): string =>
-  `${attribute.ident} ${operator} ${text}`;
 
 const isText = ({ type }: Attribute): boolean => type === "string" || type === undefined;
 
@@ -156,38 +124,12 @@ function query({ sort }: TableView, pattern: string[], where: string[], window: 
 
 function conditions(view: TableView): { required: string[]; excluded: string[] } {
   const { schema, attributes, relations, filters, search, sort } = view;
-  const required = filters.flatMap(clauses);
+  const clauses = (areNegations: boolean) =>
+    filters.flatMap((filter, at) => (isNegation(filter) === areNegations ? filterClauses(filter, at) : []));
+  const required = clauses(false);
   if (search) required.push(...rowSearchClauses(schema, attributes.filter(isText), relations, search));
   if (sort) required.push(`[?e :${sort.attribute.ident} ?sort]`);
-  const unset = filters.filter(({ operator }) => operator === "unset");
-  return { required, excluded: unset.map(({ attribute }) => `(not [?e :${attribute.ident}])`) };
-}
-
-function clauses(filter: Filter, at: number): string[] {
-  const { operator, text, attribute } = filter;
-  const { ident, type } = attribute;
-  if (!takesValue(operator)) return operator === "set" ? [`[?e :${ident}]`] : [];
-  const { edn, error } = parseInput(type, text);
-  if (edn === undefined) throw new Error(`the filter on :${ident} has an invalid value. ${error}`);
-  // A literal is a double, which never equals a float.
-  const given = type === "float" ? `?given${at + 1}` : edn;
-  return [...(given === edn ? [] : [`[(float ${edn}) ${given}]`]), ...comparison(filter, given, at)];
-}
-
-function comparison({ attribute: { ident, type }, operator, text }: Filter, edn: string, at: number): string[] {
-  const value = `?value${at + 1}`;
-  const bound = `[?e :${ident} ${value}]`;
-  // A pattern cannot look bytes up by value.
-  if (type === "bytes") return [bound, `[(${operator} ${value} ${edn})]`];
-  if (operator === "=") return [`[?e :${ident} ${edn}]`];
-  if (operator === "!=") return [`[?e :${ident}]`, `(not [?e :${ident} ${edn}])`];
-  if (operator !== "contains") return [bound, `[(${operator} ${value} ${edn})]`];
-  const lower = `?lower${at + 1}`;
-  return [
-    bound,
-    `[(clojure.string/lower-case ${value}) ${lower}]`,
-    `[(clojure.string/includes? ${lower} ${toEdn(text.toLowerCase())})]`,
-  ];
+  return { required, excluded: clauses(true) };
 }
 
 const idents = (attributes: Attribute[]): string => attributes.map(({ ident }) => `:${ident}`).join(" ");

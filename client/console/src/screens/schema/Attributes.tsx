@@ -6,7 +6,7 @@ import { AttributeName } from "../../components/Changes.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Empty, Failure } from "../../components/States.tsx";
 import { PagedTable, type TableColumn } from "../../components/Table.tsx";
-import { formatCount, plural } from "../../model/format.ts";
+import { containsFolded, formatCount, plural } from "../../model/format.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useLoad } from "../../state/load.ts";
@@ -23,11 +23,11 @@ const COUNTS = { Entities: "entities", Facts: "current", "With history": "datoms
 
 export function Attributes({ schema }: { schema: Schema }) {
   const [route, { schema: latest }] = [useRoute(), useDatabase()];
-  const search = route.get("search")?.toLowerCase() ?? "";
+  const search = route.get("search") ?? "";
   const { counts, count } = useCounts();
   const matching = [...schema.namespaces.values()]
     .flat()
-    .filter(({ ident, doc }) => `:${ident} ${doc}`.toLowerCase().includes(search));
+    .filter(({ ident, doc }) => containsFolded(`:${ident} ${doc}`, search));
   const counted = Object.entries(counts.data ? COUNTS : {}).map(([name, key]): TableColumn<Attribute> => ({
     name,
     className: "numeric",

@@ -12,7 +12,7 @@ import { Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Async, Empty, Failure } from "../../components/States.tsx";
 import { Paged } from "../../components/Table.tsx";
-import { plural } from "../../model/format.ts";
+import { containsFolded, plural } from "../../model/format.ts";
 import { useCaller } from "../../state/database.ts";
 import { useAction, useLoad } from "../../state/load.ts";
 import { link, navigate, useRoute } from "../../state/route.ts";
@@ -25,7 +25,7 @@ export function Databases() {
   const loaded = useLoad("", (signal) =>
     request<{ databases: DatabaseInfo[] }>("databases?timeout_ms=5000", { signal }),
   );
-  const matches = ({ name }: DatabaseInfo) => name.toLowerCase().includes(search.toLowerCase());
+  const matches = ({ name }: DatabaseInfo) => containsFolded(name, search);
   const actions = (
     <>
       <SearchField label="Find a database" />
