@@ -16,7 +16,7 @@ const NAMES = [/^(name|(full|display|user|company)[-_]?name)$/i, LAST_NAME, /^(t
 export async function loadLabels(reader: Reader, schema: Schema, wanted: Iterable<Id>): Promise<Labels> {
   const ids = [...new Set(wanted)].filter((id) => /^\d+$/.test(id) && tOf(id) === undefined).slice(0, MAX_LABELLED);
   const candidates = labelAttributes(schema);
-  const entities = await reader.pull(labelPattern(candidates), ids.map(idValue));
+  const entities = await reader.pull(labelPattern(schema, candidates), ids.map(idValue));
   const labels = ids.map((id, at) => [id, labelOf(entities[at], candidates).slice(0, MAX_LENGTH)] as const);
   return new Map(labels.filter(([, label]) => label));
 }
@@ -34,9 +34,10 @@ export const firstNameOf = ({ ident, name }: Attribute): string | undefined =>
   LAST_NAME.test(name) ? ident.replace(/last(?=[-_]?name$)/i, "first") : undefined;
 
 /** Pulls what `labelOf` needs. */
-export function labelPattern(candidates: Attribute[]): string {
+export function labelPattern(schema: Schema, candidates: Attribute[]): string {
   const idents = candidates.flatMap((attribute) => [attribute.ident, firstNameOf(attribute) ?? []].flat());
-  return `[:db/id :db/ident ${[...new Set(idents)].map((ident) => `:${ident}`).join(" ")}]`;
+  const declared = [...new Set(idents)].filter((ident) => schema.byIdent.has(ident));
+  return `[:db/id :db/ident ${declared.map((ident) => `:${ident}`).join(" ")}]`;
 }
 
 /** The name of a pulled entity, or the empty string. */

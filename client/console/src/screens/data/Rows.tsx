@@ -15,7 +15,7 @@ const NO_LABELS: Labels = new Map();
 
 export function Rows({ view, rows, labels }: { view: TableView; rows: Value[]; labels: Labels }) {
   const route = useRoute();
-  const { offset, sort } = view;
+  const { offset } = view;
   const page = rows.slice(0, PAGE_ROWS);
   const pageAt = (offset: number) => () => navigate(route.with({ offset: offset > 0 ? offset : undefined }));
   const entity: TableColumn<Value> = {
@@ -47,7 +47,6 @@ export function Rows({ view, rows, labels }: { view: TableView; rows: Value[]; l
         ) : (
           page.length > 0 && ` of ${formatCount(offset + page.length)}`
         )}
-        {sort && `. Sorting omits entities without :${sort.attribute.ident}.`}
       </Pager>
     </LabelsContext>
   );

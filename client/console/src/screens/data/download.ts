@@ -8,9 +8,8 @@ import { type TableView, wholeQuery } from "./tableQuery.ts";
 /** All rows and attributes of a table, as CSV. A reference has the name that the table shows, or else its id. */
 export async function downloadTable(reader: Reader, schema: Schema, view: TableView): Promise<Blob> {
   const candidates = labelAttributes(schema);
-  const load = (part: TableView) =>
-    reader.download({ query: wholeQuery(part, labelPattern(candidates)), typed: true }, "ndjson");
-  const ndjson = new Blob(await Promise.all(partsOf(view).map(load)));
+  const query = wholeQuery(view, labelPattern(schema, candidates));
+  const ndjson = await reader.download({ query, typed: true }, "ndjson");
   const nameOf = (target: Value) => labelOf(target, candidates) || idOf(target);
   const cellOf = (entity: Value, { ident, type }: Attribute): Value => {
     const value = field(entity, ident);
@@ -22,11 +21,4 @@ export async function downloadTable(reader: Reader, schema: Schema, view: TableV
     const [e, entity] = line as [Value, Value];
     return [e, ...view.attributes.map((attribute) => cellOf(entity, attribute))];
   });
-}
-
-/** Sorting omits the rows without a value, so they follow the others. */
-function partsOf(view: TableView): TableView[] {
-  if (!view.sort) return [view];
-  const unset = { attribute: view.sort.attribute, operator: "unset", text: "" };
-  return [view, { ...view, sort: undefined, filters: [...view.filters, unset] }];
 }

@@ -6,6 +6,7 @@ import type { Attribute, Schema } from "../../model/schema.ts";
 import { rowSearchClauses } from "../../model/search.ts";
 import type { Route } from "../../state/route.ts";
 import { type Filter, filterClauses, isNegation, operatorsOf } from "./filter.ts";
+import { sortClause } from "./sorting.ts";
 
 export const PAGE_ROWS = 50;
 /** More columns are shown on request. */
@@ -24,7 +25,7 @@ export interface TableView {
   filters: Filter[];
   /** As typed, because a final space ends the last word. Empty if it is blank. */
   search: string;
-  /** The references whose names are searched too. `withRelations` loads them. */
+  /** The references whose names are searched or sorted by. `withRelations` loads them. */
   relations: Relation[];
   schema: Schema;
   sort?: { attribute: Attribute; isDescending: boolean };
@@ -66,13 +67,14 @@ export function viewOf(route: Route, namespace: string, hidden: string[], schema
 }
 
 export async function withRelations(reader: Reader, view: TableView): Promise<TableView> {
-  return view.search ? { ...view, relations: await loadTargets(reader, view.schema, view.attributes) } : view;
+  const { schema, attributes, search, sort } = view;
+  return { ...view, relations: await loadTargets(reader, schema, search ? attributes : sort ? [sort.attribute] : []) };
 }
 
 /** Returns one row more than a page, to show whether another follows. */
 export function pageQuery(view: TableView): string {
   const pattern = [":db/id", ...view.columns.map((attribute) => pulled(attribute, MAX_VALUES, "[:db/id]"))];
-  const where = firstRows(view, view.offset + PAGE_ROWS + 1, view.attributes);
+  const where = view.sort ? allRows(view) : firstRows(view, view.offset + PAGE_ROWS + 1, view.attributes);
   return query(view, pattern, where, `:offset ${view.offset} :limit ${PAGE_ROWS + 1}`);
 }
 
@@ -111,24 +113,24 @@ function pulled({ ident, isMany, type }: Attribute, limit: number | "nil", targe
   return type === "ref" && target ? `{${limited} ${target}}` : limited;
 }
 
-function query({ sort }: TableView, pattern: string[], where: string[], window: string): string {
+function query({ schema, relations, sort }: TableView, pattern: string[], rows: string[], window: string): string {
+  const where = sort ? [...rows, sortClause(schema, sort.attribute, relations)] : rows;
   const lines = [
     `:find ?e (pull ?e [${pattern.join(" ")}])`,
     sort && ":with ?sort",
     `:where ${where.join("\n        ")}`,
-    `:order-by ${sort ? `?sort ${sort.isDescending ? ":desc " : ""}` : ""}?e`,
+    `:order-by ${sort ? `?sort ${sort.isDescending ? ":desc " : ""}:nil-last ` : ""}?e`,
     window,
   ];
   return `[${lines.filter(Boolean).join("\n ")}]`;
 }
 
 function conditions(view: TableView): { required: string[]; excluded: string[] } {
-  const { schema, attributes, relations, filters, search, sort } = view;
+  const { schema, attributes, relations, filters, search } = view;
   const clauses = (areNegations: boolean) =>
     filters.flatMap((filter, at) => (isNegation(filter) === areNegations ? filterClauses(filter, at) : []));
   const required = clauses(false);
   if (search) required.push(...rowSearchClauses(schema, attributes.filter(isText), relations, search));
-  if (sort) required.push(`[?e :${sort.attribute.ident} ?sort]`);
   return { required, excluded: clauses(true) };
 }
 
