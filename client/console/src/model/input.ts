@@ -33,8 +33,11 @@ export function parseInput(type: string | undefined, typed: string): Parsed {
     case "string":
       return { edn: toEdn(typed) };
     case "long":
+      if (INTEGER.test(text) && BigInt.asIntN(64, BigInt(text)) !== BigInt(text))
+        return { error: "This number is out of range." };
+      return when(INTEGER.test(text), digits, "a whole number, such as 42");
     case "bigint":
-      return when(INTEGER.test(text), digits + (type === "bigint" ? "N" : ""), "a whole number, such as 42");
+      return when(INTEGER.test(text), `${digits}N`, "a whole number, such as 42");
     case "bigdec":
       return when(DECIMAL.test(text), `${digits}M`, "a number, such as 12.50");
     case "double":

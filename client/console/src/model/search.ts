@@ -1,4 +1,5 @@
 // The Datalog behind a search box.
+import { parseInput } from "./input.ts";
 import { firstNameOf, labelAttributes } from "./labels.ts";
 import type { Relation } from "./relations.ts";
 import type { Attribute, Schema } from "./schema.ts";
@@ -8,25 +9,52 @@ const MAX_SEARCHED_NAMES = 16;
 /** A word with the character that ends it. Without one, it may be incomplete. */
 const WORD = /[\p{L}\p{N}\p{M}]+.?/gsu;
 
+const isText = ({ type }: Attribute): boolean => type === "string" || type === undefined;
+
+const isWholeNumber = ({ type }: Attribute): boolean => type === "long" || type === "bigint";
+
+export const isSearchable = (attribute: Attribute): boolean =>
+  isText(attribute) || isWholeNumber(attribute) || attribute.type === "ref";
+
 /** Matches the entities that have each word of a search box in any of the attributes. `columns` binds the matches. */
 export function searchClause(attributes: Attribute[], typed: string, columns: string): string {
   const idents = attributes.map(({ ident }) => `:${ident}`).join(" ");
   return `[(fulltext $ [${idents}] ${plainSearch(typed)}) [[${columns}]]]`;
 }
 
-/** Binds ?e to the rows that have each word in one of `own`, or in the name of an entity that they refer to. */
-export function rowSearchClauses(schema: Schema, own: Attribute[], relations: Relation[], typed: string): string[] {
-  if (relations.length === 0 && own.length > 0) return [searchClause(own, typed, "?e")];
-  return (typed.match(WORD) ?? [typed]).map((word) => {
+/** Binds ?e to the rows that have each word in a string, as a whole number, or in the name of a referenced entity. */
+export function rowSearchClauses(
+  schema: Schema,
+  attributes: Attribute[],
+  relations: Relation[],
+  typed: string,
+): string[] {
+  const [own, words] = [attributes.filter(isText), typed.match(WORD) ?? [typed]];
+  const isOnlyText = relations.length === 0 && words.every((word) => numberBranches(attributes, word).length === 0);
+  if (isOnlyText && own.length > 0) return [searchClause(own, typed, "?e")];
+  return words.map((word) => {
     const referring = [...Map.groupBy(relations, ({ target }) => target)].map(([namespace, group]) => {
       const names = nameBranches(schema, namespace, word).map((clauses) => `(and ${clauses})`);
       const references = group.map(({ attribute }) => `[?e :${attribute.ident} ?target]`);
       return `(and (or-join [?target] ${names.join(" ")}) (or ${references.join(" ")}))`;
     });
-    const branches = [...(own.length > 0 ? [searchClause(own, word, "?e")] : []), ...referring];
+    const branches = [
+      ...(own.length > 0 ? [searchClause(own, word, "?e")] : []),
+      ...numberBranches(attributes, word),
+      ...referring,
+    ];
     return branches.length > 0
       ? `(or-join [?e]\n          ${branches.join("\n          ")})`
       : "[(ground []) [?e ...]]";
+  });
+}
+
+/** Each binds ?e to the entities in which an attribute equals the word. */
+function numberBranches(attributes: Attribute[], word: string): string[] {
+  const digits = /^(\d+)[^\p{L}\p{N}\p{M}]?$/u.exec(word)?.[1] ?? "";
+  return attributes.filter(isWholeNumber).flatMap(({ ident, type }) => {
+    const { edn } = parseInput(type, digits);
+    return edn === undefined ? [] : `[?e :${ident} ${edn}]`;
   });
 }
 

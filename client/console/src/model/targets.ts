@@ -154,8 +154,7 @@ function nameClauses(schema: Schema, attribute: Attribute, text: string): string
   if (isNumeric(type)) {
     const { edn } = parseInput(type, text.startsWith(`${namespace} `) ? text.slice(namespace.length) : text);
     if (edn === undefined || !/^-?\d+[NM]?$/.test(edn)) return [];
-    const isOutOfRange = type === "long" && BigInt.asIntN(64, BigInt(edn)) !== BigInt(edn);
-    return isOutOfRange ? [] : [`[?e :${ident} ${edn}] [(ground ${toEdn(text)}) ?name]`];
+    return [`[?e :${ident} ${edn}] [(ground ${toEdn(text)}) ?name]`];
   }
   const own = `[?e :${ident} ?value] [(str ?value) ?name]`;
   const first = schema.byIdent.get(firstNameOf(attribute) ?? "");

@@ -10,6 +10,7 @@ import { Card, Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Async, Empty, Failure } from "../../components/States.tsx";
 import { loadLabels } from "../../model/labels.ts";
+import { isSearchable } from "../../model/search.ts";
 import { field, idOf, type Value } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
@@ -19,7 +20,7 @@ import { Columns, useHiddenColumns } from "./Columns.tsx";
 import { downloadTable } from "./download.ts";
 import { FilterLabels, Filters } from "./Filters.tsx";
 import { Rows } from "./Rows.tsx";
-import { isSearchable, pageQuery, type TableView, viewOf, wholeQuery, withRelations } from "./tableQuery.ts";
+import { pageQuery, type TableView, viewOf, wholeQuery, withRelations } from "./tableQuery.ts";
 
 export function Data() {
   const { schema } = useDatabase();

@@ -32,10 +32,6 @@ export interface TableView {
   offset: number;
 }
 
-const isText = ({ type }: Attribute): boolean => type === "string" || type === undefined;
-
-export const isSearchable = (attribute: Attribute): boolean => isText(attribute) || attribute.type === "ref";
-
 /** A filter that cannot be applied is an error, because ignoring it would show rows that it excludes. */
 export function viewOf(route: Route, namespace: string, hidden: string[], schema: Schema): TableView {
   const attributes = schema.namespaces.get(namespace) ?? [];
@@ -130,7 +126,7 @@ function conditions(view: TableView): { required: string[]; excluded: string[] }
   const clauses = (areNegations: boolean) =>
     filters.flatMap((filter, at) => (isNegation(filter) === areNegations ? filterClauses(filter, at) : []));
   const required = clauses(false);
-  if (search) required.push(...rowSearchClauses(schema, attributes.filter(isText), relations, search));
+  if (search) required.push(...rowSearchClauses(schema, attributes, relations, search));
   return { required, excluded: clauses(true) };
 }
 
