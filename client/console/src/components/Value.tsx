@@ -3,6 +3,7 @@ import { createContext, use, useState } from "react";
 import { excerpt, MAX_INLINE_LENGTH } from "../model/excerpt.ts";
 import { clip, formatInstant, plural } from "../model/format.ts";
 import type { Labels } from "../model/labels.ts";
+import { shortId } from "../model/shortId.ts";
 import { field, type Id, idOf, isNumeric, isObject, plain, toEdn, tOf, typeOf, type Value } from "../model/value.ts";
 import { useRoute } from "../state/route.ts";
 import { Dialog } from "./Dialog.tsx";
@@ -72,9 +73,6 @@ export function EntityLink({ id, others = [] }: { id: Id; others?: Id[] }) {
     </a>
   );
 }
-
-/** The leading digits of an id are its partition, which most entities share. */
-const shortId = (id: Id): string => (id.length > 9 ? `…${id.slice(-7)}` : id);
 
 export function TransactionLink({ t }: { t: number }) {
   return (

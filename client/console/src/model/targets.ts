@@ -8,6 +8,7 @@ import { loadTargets } from "./relations.ts";
 import type { Attribute, Schema } from "./schema.ts";
 import { searchClause } from "./search.ts";
 import { isOpaque, isSecret } from "./secrets.ts";
+import { expandShortId } from "./shortId.ts";
 import { field, type Id, idOf, idValue, isNumeric, plain, toEdn, type Value } from "./value.ts";
 
 export interface Target {
@@ -80,10 +81,7 @@ async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attri
 
 async function findMatches(reader: Reader, schema: Schema, namespaces: string[], text: string): Promise<Match[]> {
   if (!text) return (await findFirst(reader, schema, namespaces)).map((id) => ({ id, isExact: false }));
-  const groups = await Promise.all([
-    findIdentified(reader, schema, namespaces, text),
-    findNamed(reader, schema, namespaces, text),
-  ]);
+  const groups = await Promise.all([findIdentified(reader, schema, text), findNamed(reader, schema, namespaces, text)]);
   const matches = groups.flat().sort((x, y) => Number(y.isExact) - Number(x.isExact));
   return matches.filter(({ id }, at) => matches.findIndex((match) => match.id === id) === at).slice(0, MAX_TARGETS);
 }
@@ -95,13 +93,11 @@ async function findFirst(reader: Reader, schema: Schema, namespaces: string[]): 
 }
 
 /** An existing entity with this id, ident or lookup ref, or with an id that tables shorten to these digits. */
-async function findIdentified(reader: Reader, schema: Schema, namespaces: string[], text: string): Promise<Match[]> {
+async function findIdentified(reader: Reader, schema: Schema, text: string): Promise<Match[]> {
   const id = /^[\d:[]/.test(text) ? await resolveIdentifier(reader, text) : undefined;
-  const digits = /^…?(\d{7})$/.exec(text)?.[1];
-  const [sibling] = digits ? await findFirst(reader, schema, namespaces) : [];
   // A small number is more likely a key than the id of a built-in entity.
   const isBuiltIn = id === text && (await loadLabels(reader, schema, [id])).get(id)?.match(/^:(db|annals)[./]/);
-  const candidates = [isBuiltIn ? [] : (id ?? []), sibling ? sibling.slice(0, -7) + digits : []].flat();
+  const candidates = [isBuiltIn ? [] : (id ?? []), await expandShortId(reader, text)].flat();
   if (candidates.length === 0) return [];
   const query = "[:find [?e ...] :in $ [?e ...] :where [?e _]]";
   const existing = (await reader.query<Value[]>(query, [candidates.map(idValue)])).map(idOf);

@@ -4,20 +4,16 @@ import { Button } from "../../components/Button.tsx";
 import { Form } from "../../components/Form.tsx";
 import { sentence } from "../../model/format.ts";
 import { parseInput } from "../../model/input.ts";
-import { field, idOf, type Value } from "../../model/value.ts";
+import { expandShortId, isShortId } from "../../model/shortId.ts";
+import { field, type Id, idOf, type Value } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useAction } from "../../state/load.ts";
 import { navigate, useRoute } from "../../state/route.ts";
 
 export function EntityFinder() {
   const [route, { snapshot }, action] = [useRoute(), useDatabase(), useAction()];
-  const find = async (text: string) => {
-    const { edn, error } = parseInput("ref", text);
-    if (edn === undefined) throw new Error(error);
-    const { result } = await new Reader(snapshot).read<Page<Value>>("pull", `{:pattern [:db/id] :entity ${edn}}`);
-    if (field(result, "db/id") === null) throw new Error("there is no such entity at this time");
-    navigate(route.to("entity", { e: idOf(result) }));
-  };
+  const find = async (text: string) =>
+    navigate(route.to("entity", { e: await findEntity(new Reader(snapshot), text.trim()) }));
   return (
     <Form className="row" onSubmit={(field) => action.run(() => find(field("entity")))}>
       <span className="invalid" role="status">
@@ -33,4 +29,19 @@ export function EntityFinder() {
       <Button type="submit">Open</Button>
     </Form>
   );
+}
+
+async function findEntity(reader: Reader, text: string): Promise<Id> {
+  const [id, ...others] = isShortId(text) ? await expandShortId(reader, text) : await resolve(reader, text);
+  if (id === undefined) throw new Error("no such entity is visible at this time");
+  if (others.length > 0)
+    throw new Error(`several ids end with these digits: ${[id, ...others].slice(0, 3).join(", ")}`);
+  return id;
+}
+
+async function resolve(reader: Reader, text: string): Promise<Id[]> {
+  const { edn, error } = parseInput("ref", text);
+  if (edn === undefined) throw new Error(error);
+  const { result } = await reader.read<Page<Value>>("pull", `{:pattern [:db/id] :entity ${edn}}`);
+  return field(result, "db/id") === null ? [] : [idOf(result)];
 }
