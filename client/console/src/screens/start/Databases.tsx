@@ -84,7 +84,8 @@ function DatabaseList({ databases }: { databases: DatabaseInfo[] }) {
 function CreateDialog({ onClose }: { onClose: () => void }) {
   const action = useAction();
   const create = async (name: string) => {
-    await write(databasePath(name), { method: "PUT" });
+    const { created } = await write<{ created: boolean }>(databasePath(name), { method: "PUT" });
+    if (!created) throw new Error(`the database ${name} already exists`);
     navigate(link("overview", { db: name }));
   };
   return (
