@@ -1,4 +1,4 @@
-import { type MouseEvent, type ReactNode, useState } from "react";
+import { type MouseEvent, type ReactNode, useRef, useState } from "react";
 import { formatCount } from "../model/format.ts";
 import { navigate } from "../state/route.ts";
 import { Button } from "./Button.tsx";
@@ -66,18 +66,31 @@ interface PagerProps {
   onNext?: () => void;
 }
 
+/** It must share its parent with the rows that it pages. */
 export function Pager({ children, onPrevious, onNext }: PagerProps) {
+  const pager = useRef<HTMLDivElement>(null);
+  const turn = (onTurn: (() => void) | undefined) => {
+    onTurn?.();
+    const rows = pager.current?.parentElement;
+    if (rows) scrollToStart(rows);
+  };
   return (
-    <div className="pager">
+    <div ref={pager} className="pager">
       <span className="muted">{children}</span>
       {(onPrevious ?? onNext) && (
         <div className="row end">
-          <Button icon="left" label="Previous page" disabled={!onPrevious} onClick={onPrevious} />
-          <Button icon="right" label="Next page" disabled={!onNext} onClick={onNext} />
+          <Button icon="left" label="Previous page" disabled={!onPrevious} onClick={() => turn(onPrevious)} />
+          <Button icon="right" label="Next page" disabled={!onNext} onClick={() => turn(onNext)} />
         </div>
       )}
     </div>
   );
+}
+
+function scrollToStart(rows: HTMLElement): void {
+  rows.querySelector(".scroll")?.scrollTo({ top: 0 });
+  const visibleTop = rows.closest("main")?.getBoundingClientRect().top ?? 0;
+  if (rows.getBoundingClientRect().top < visibleTop) rows.scrollIntoView({ block: "start" });
 }
 
 export const rangeText = (offset: number, count: number): string =>

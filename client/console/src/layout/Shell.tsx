@@ -25,12 +25,12 @@ function Screens() {
   const opened = useOpenDatabase(dataScreen && name, route.count("t"));
   const database = opened.data;
   const main = useRef<HTMLElement>(null);
-  const entity = route.get("e");
+  const [entity, until] = [route.get("e"), route.get("until")];
   useEffect(() => {
     main.current?.scrollTo(0, 0);
     // The link that had the focus may be gone.
     if (document.activeElement === document.body) main.current?.focus();
-  }, [screen, entity]);
+  }, [screen, entity, until]);
 
   return (
     <DatabaseContext value={database}>
