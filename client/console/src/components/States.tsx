@@ -1,9 +1,13 @@
 // What a part of a screen shows instead of its data: loading, empty or failed.
-import type { ReactNode } from "react";
+import { type ReactNode, use } from "react";
 import { type Place, Problem } from "../api/http.ts";
+import { Reader } from "../api/reader.ts";
 import { useSession } from "../api/session.ts";
 import { sentence } from "../model/format.ts";
-import type { Loaded } from "../state/load.ts";
+import { loadLabels } from "../model/labels.ts";
+import { mentionedIds, withNames } from "../model/mentions.ts";
+import { DatabaseContext } from "../state/database.ts";
+import { type Loaded, useLoad } from "../state/load.ts";
 import { Button } from "./Button.tsx";
 import { Icon, type IconName } from "./Icon.tsx";
 
@@ -57,8 +61,9 @@ export const describePlace = (place?: Place | null): string | undefined =>
 export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void }) {
   const problem = error instanceof Problem ? error : undefined;
   const { code, hint, place, request_id } = problem?.body ?? {};
-  const [headline, ...conflicts] =
-    code === "REVERT_CONFLICT" ? error.message.split(CONFLICT_SEPARATOR) : [error.message];
+  const named = useNames(problem ? `${error.message} ${hint ?? ""}` : "");
+  const parts = code === "REVERT_CONFLICT" ? error.message.split(CONFLICT_SEPARATOR) : [error.message];
+  const [headline, ...conflicts] = parts.map(named);
   return (
     <div className="notice error" role="alert">
       <Icon name="alert" />
@@ -71,10 +76,20 @@ export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void
             ))}
           </ul>
         )}
-        {hint && <p>{sentence(hint)}</p>}
+        {hint && <p>{sentence(named(hint))}</p>}
         <small>{[code, describePlace(place), request_id && `request ${request_id}`].filter(Boolean).join(" · ")}</small>
       </div>
       {onRetry && problem?.status !== 400 && <Button onClick={onRetry}>Retry</Button>}
     </div>
   );
+}
+
+/** Returns a function that replaces the ids in a part of this message with names, once those have loaded. */
+function useNames(message: string): (part: string) => string {
+  const [database, ids] = [use(DatabaseContext), mentionedIds(message)];
+  const { data } = useLoad(
+    ids.join(),
+    async (signal) => database && loadLabels(new Reader(database.latest, signal), database.schema, ids),
+  );
+  return (part) => (message ? withNames(part, data ?? new Map()) : part);
 }

@@ -88,7 +88,7 @@ export function Pager({ children, onPrevious, onNext }: PagerProps) {
 }
 
 function scrollToStart(rows: HTMLElement): void {
-  rows.querySelector(".scroll")?.scrollTo({ top: 0 });
+  rows.querySelector(".scroll, .log")?.scrollTo({ top: 0 });
   const visibleTop = rows.closest("main")?.getBoundingClientRect().top ?? 0;
   if (rows.getBoundingClientRect().top < visibleTop) rows.scrollIntoView({ block: "start" });
 }
