@@ -1,7 +1,7 @@
 import { formatInstant } from "../model/format.ts";
 import type { Transaction } from "../model/transactions.ts";
 import { plain } from "../model/value.ts";
-import { useDatabase } from "../state/database.ts";
+import { useDatabase, useHasPolicy } from "../state/database.ts";
 import { AttributeName } from "./Changes.tsx";
 import { ValueView } from "./Value.tsx";
 
@@ -33,13 +33,7 @@ export function Annotations({ transaction }: { transaction: Transaction }) {
         <CommitTime transaction={transaction} />
       </dd>
       <dt>Principal</dt>
-      <dd>
-        {transaction.principal ?? (
-          <span className="muted" title="A database records it once it has the attribute :annals/principal">
-            Not recorded
-          </span>
-        )}
-      </dd>
+      <dd>{transaction.principal ?? <NoPrincipal />}</dd>
       {transaction.annotations.flatMap(([ident, value]) => [
         <dt key={`name ${ident}`}>
           <AttributeName ident={ident} />
@@ -49,5 +43,17 @@ export function Annotations({ transaction }: { transaction: Transaction }) {
         </dd>,
       ])}
     </dl>
+  );
+}
+
+function NoPrincipal() {
+  const [{ schema }, hasPolicy] = [useDatabase(), useHasPolicy()];
+  if (hasPolicy && schema.byIdent.has("annals/principal")) {
+    return <span className="muted">None is visible. A policy may hide it from you.</span>;
+  }
+  return (
+    <span className="muted" title="A database records it once it has the attribute :annals/principal">
+      Not recorded
+    </span>
   );
 }

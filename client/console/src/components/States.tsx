@@ -6,7 +6,7 @@ import { useSession } from "../api/session.ts";
 import { sentence } from "../model/format.ts";
 import { loadLabels } from "../model/labels.ts";
 import { mentionedIds, withNames } from "../model/mentions.ts";
-import { DatabaseContext } from "../state/database.ts";
+import { DatabaseContext, useHasPolicy } from "../state/database.ts";
 import { type Loaded, useLoad } from "../state/load.ts";
 import { Button } from "./Button.tsx";
 import { Icon, type IconName } from "./Icon.tsx";
@@ -36,13 +36,29 @@ export function Skeleton() {
   );
 }
 
-export function Empty({ icon, title, children }: { icon: IconName; title: string; children?: ReactNode }) {
+interface EmptyProps {
+  icon: IconName;
+  title: string;
+  children?: ReactNode;
+}
+
+export function Empty({ icon, title, children }: EmptyProps) {
   return (
     <div className="empty">
       <Icon name={icon} />
       <strong>{title}</strong>
       {children}
     </div>
+  );
+}
+
+/** States that the database has no `things`. Under a policy, it states only that none is visible. */
+export function Absent({ things, ...empty }: EmptyProps & { things: string }) {
+  if (!useHasPolicy()) return <Empty {...empty} />;
+  return (
+    <Empty icon={empty.icon} title={`No visible ${things}`}>
+      <p>A policy may hide some from you.</p>
+    </Empty>
   );
 }
 

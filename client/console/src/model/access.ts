@@ -16,3 +16,6 @@ export function missingRole(caller: Caller, database: string, role: "writer" | "
 
 export const hasPolicy = (caller: Caller, database: string): boolean =>
   grantsFor(caller, database).some(({ policy }) => policy !== null);
+
+export const canListAll = ({ grants }: Caller): boolean =>
+  grants.some(({ role, databases }) => role !== "none" && (databases.length === 0 || databases.includes("*")));

@@ -3,6 +3,7 @@ import { createContext, use, useMemo, useRef, useState } from "react";
 import { request } from "../api/http.ts";
 import { databasePath, Reader, type Snapshot } from "../api/reader.ts";
 import type { Caller, DatabaseInfo } from "../api/types.ts";
+import { hasPolicy } from "../model/access.ts";
 import { loadSchema, type Schema } from "../model/schema.ts";
 import { type Loaded, useLoad, useTicks } from "./load.ts";
 
@@ -31,6 +32,9 @@ export function useDatabase(): Database {
   if (!database) throw new Error("no database is open");
   return database;
 }
+
+/** Whether a policy may hide facts of the open database, so that their absence proves nothing. */
+export const useHasPolicy = (): boolean => hasPolicy(useCaller(), useDatabase().snapshot.name);
 
 /** Loads something at the selected time, and again after each transaction: an excision also changes the past. */
 export function useRead<T>(key: string, read: (reader: Reader, schema: Schema) => Promise<T>): Loaded<T> {

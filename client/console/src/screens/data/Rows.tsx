@@ -1,5 +1,5 @@
 import { Icon } from "../../components/Icon.tsx";
-import { Empty } from "../../components/States.tsx";
+import { Absent, Empty } from "../../components/States.tsx";
 import { Pager, rangeText, Table, type TableColumn } from "../../components/Table.tsx";
 import { EntityLink, LabelsContext, ValueList, ValueView } from "../../components/Value.tsx";
 import { formatCount } from "../../model/format.ts";
@@ -41,7 +41,7 @@ export function Rows({ view, rows, labels }: { view: TableView; rows: Value[]; l
         onPrevious={offset > 0 ? pageAt(offset - PAGE_ROWS) : undefined}
         onNext={rows.length > PAGE_ROWS ? pageAt(offset + PAGE_ROWS) : undefined}
       >
-        {page.length > 0 ? `Rows ${rangeText(offset, page.length)}` : "No rows"}
+        {page.length > 0 && `Rows ${rangeText(offset, page.length)}`}
         {rows.length > PAGE_ROWS ? (
           <RowCount view={view} />
         ) : (
@@ -98,8 +98,16 @@ function ColumnPager({ view: { visible, columns, firstColumn: first } }: { view:
   );
 }
 
-function NoRows({ view: { filters, search } }: { view: TableView }) {
-  const { snapshot } = useDatabase();
-  if (filters.length > 0 || search) return <Empty icon="search" title="No row matches" />;
-  return <Empty icon="table" title={snapshot.isLive ? "There are no rows" : `There were no rows at t ${snapshot.t}`} />;
+function NoRows({ view: { filters, search, offset } }: { view: TableView }) {
+  const [route, { snapshot }] = [useRoute(), useDatabase()];
+  if (offset > 0) {
+    return (
+      <Empty icon="table" title="This page is after the last row">
+        <a href={route.with({ offset: undefined })}>Go to the first page</a>
+      </Empty>
+    );
+  }
+  if (filters.length > 0 || search) return <Absent things="matches" icon="search" title="No row matches" />;
+  const title = snapshot.isLive ? "There are no rows" : `There were no rows at t ${snapshot.t}`;
+  return <Absent things="rows" icon="table" title={title} />;
 }

@@ -1,7 +1,7 @@
 import { CommitTime, summary } from "../../components/Annotations.tsx";
 import { AttributeName, ChangeView } from "../../components/Changes.tsx";
 import { Card } from "../../components/Page.tsx";
-import { Async, Empty } from "../../components/States.tsx";
+import { Absent, Async, Empty } from "../../components/States.tsx";
 import { LabelsContext, TransactionLink } from "../../components/Value.tsx";
 import type { Change } from "../../model/changes.ts";
 import { isEditable } from "../../model/schema.ts";
@@ -33,7 +33,9 @@ export function Timeline({ e }: { e: Id }) {
             </Empty>
           ) : (
             <LabelsContext value={timeline.labels}>
-              {timeline.entries.length === 0 && <Empty icon="history" title="No changes until this time" />}
+              {timeline.entries.length === 0 && (
+                <Absent things="changes" icon="history" title="No changes until this time" />
+              )}
               <ol className="timeline">
                 {timeline.entries.map((entry) => (
                   <Entry key={entry.transaction.t} {...entry} />

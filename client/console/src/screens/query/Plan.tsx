@@ -4,9 +4,8 @@ import type { Reader } from "../../api/reader.ts";
 import type { Page, Plan, PlanStep } from "../../api/types.ts";
 import { Async, Empty } from "../../components/States.tsx";
 import { Pager, Table } from "../../components/Table.tsx";
-import { hasPolicy } from "../../model/access.ts";
 import { formatCount, formatMicroseconds, plural } from "../../model/format.ts";
-import { useCaller, useDatabase } from "../../state/database.ts";
+import { useHasPolicy } from "../../state/database.ts";
 import { Cancellable } from "./Cancellable.tsx";
 import { bodyOf, type QuerySpec } from "./run.ts";
 import { useQueryLoad } from "./useQueryLoad.ts";
@@ -20,8 +19,7 @@ interface Props {
 type Line = { depth: number; isLabel?: boolean } & PlanStep;
 
 export function PlanView(props: Props) {
-  const [caller, { name }] = [useCaller(), useDatabase().snapshot];
-  if (!hasPolicy(caller, name)) return <LoadedPlan {...props} />;
+  if (!useHasPolicy()) return <LoadedPlan {...props} />;
   return (
     <Empty icon="schema" title="Plans are not available under a policy">
       <p>Their estimates and counts would reveal hidden facts.</p>

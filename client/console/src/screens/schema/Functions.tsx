@@ -1,4 +1,4 @@
-import { Async, Empty } from "../../components/States.tsx";
+import { Absent, Async } from "../../components/States.tsx";
 import { Paged } from "../../components/Table.tsx";
 import { field, idOf, plain, type Value } from "../../model/value.ts";
 import { useRead } from "../../state/database.ts";
@@ -13,11 +13,11 @@ export function Functions() {
     <Async loaded={loaded}>
       {(functions) =>
         functions.length === 0 ? (
-          <Empty icon="query" title="No stored functions">
+          <Absent things="functions" icon="query" title="No stored functions">
             <p>
               A transaction installs one with <code>:db/fn</code>. They define constraints, policies and transactions.
             </p>
-          </Empty>
+          </Absent>
         ) : (
           <Paged items={functions} size={20}>
             {(page) =>

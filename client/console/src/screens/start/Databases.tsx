@@ -12,6 +12,7 @@ import { Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Async, Empty, Failure } from "../../components/States.tsx";
 import { Paged } from "../../components/Table.tsx";
+import { canListAll } from "../../model/access.ts";
 import { containsFolded, plural } from "../../model/format.ts";
 import { useCaller } from "../../state/database.ts";
 import { useAction, useLoad } from "../../state/load.ts";
@@ -43,19 +44,22 @@ export function Databases() {
     <Page title="Databases" detail={loaded.data && plural(loaded.data.databases.length, "database")} actions={actions}>
       <Async loaded={loaded}>
         {({ databases }) =>
-          databases.length === 0 ? (
-            <Empty icon="database" title="No databases yet">
-              <p>
-                Create one, or start the server with <code>annals dev --sample</code> to get two samples.
-              </p>
-            </Empty>
-          ) : (
-            <DatabaseList key={search} databases={databases.filter(matches)} />
-          )
+          databases.length === 0 ? <NoDatabases /> : <DatabaseList key={search} databases={databases.filter(matches)} />
         }
       </Async>
       {isCreating && <CreateDialog onClose={() => setCreating(false)} />}
     </Page>
+  );
+}
+
+function NoDatabases() {
+  if (!canListAll(useCaller())) return <Empty icon="database" title="You have access to no database" />;
+  return (
+    <Empty icon="database" title="No databases yet">
+      <p>
+        Create one, or start the server with <code>annals dev --sample</code> to get two samples.
+      </p>
+    </Empty>
   );
 }
 

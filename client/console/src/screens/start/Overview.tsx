@@ -6,7 +6,7 @@ import { Async } from "../../components/States.tsx";
 import { Paged } from "../../components/Table.tsx";
 import { plural } from "../../model/format.ts";
 import { countDown, loadTransactions } from "../../model/transactions.ts";
-import { useDatabase, useRead } from "../../state/database.ts";
+import { useDatabase, useHasPolicy, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
 import { DeleteButton } from "./DeleteButton.tsx";
 import { EmptyDatabase } from "./EmptyDatabase.tsx";
@@ -80,6 +80,7 @@ function Tables() {
 
 function RecentTransactions() {
   const route = useRoute();
+  const none = useHasPolicy() ? "No visible annotations" : "No annotations";
   const loaded = useRead("", (reader) => loadTransactions(reader, countDown(reader.snapshot.t, 6)));
   return (
     <Card title="Recent transactions" actions={<a href={route.to("transactions")}>All transactions</a>}>
@@ -89,7 +90,7 @@ function RecentTransactions() {
             {transactions.map((transaction) => (
               <a key={transaction.t} href={route.to("transactions", { tx: transaction.t })}>
                 <span className="chip transaction">t {transaction.t}</span>
-                <span className="clipped">{summary(transaction) || <span className="muted">No annotations</span>}</span>
+                <span className="clipped">{summary(transaction) || <span className="muted">{none}</span>}</span>
                 <CommitTime transaction={transaction} />
               </a>
             ))}
