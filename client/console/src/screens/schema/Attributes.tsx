@@ -31,7 +31,7 @@ export function Attributes({ schema }: { schema: Schema }) {
   const counted = Object.entries(counts.data ? COUNTS : {}).map(([name, key]): TableColumn<Attribute> => ({
     name,
     className: "numeric",
-    cell: ({ id }) => formatCount(counts.data?.get(latest.byId.get(id)?.ident ?? "")?.[key as "entities"] ?? 0),
+    cell: ({ id }) => formatCount(counts.data?.byIdent.get(latest.byId.get(id)?.ident ?? "")?.[key as "entities"] ?? 0),
   }));
   const columns: TableColumn<Attribute>[] = [
     {
@@ -64,6 +64,7 @@ export function Attributes({ schema }: { schema: Schema }) {
         <SearchField label="Find an attribute" />
         <span className="muted">{plural(matching.length, "attribute")}</span>
         <div className="row end">
+          {counts.data && <span className="muted">Counted at t {counts.data.t}</span>}
           <Button title="Counting reads the whole database" disabled={counts.isLoading} onClick={count}>
             Count facts
           </Button>
@@ -88,7 +89,7 @@ function useCounts() {
   const counts = useLoad(String(isWanted && requested.at), async (signal) => {
     if (!isWanted) return undefined;
     const { result } = await new Reader(snapshot, signal).read<Page<{ attributes: Counts[] }>>("stats", {});
-    return new Map(result.attributes.map((counts) => [counts.ident, counts]));
+    return { t: snapshot.t, byIdent: new Map(result.attributes.map((counts) => [counts.ident, counts])) };
   });
   return { counts, count: () => setRequested({ time, at: Date.now() }) };
 }

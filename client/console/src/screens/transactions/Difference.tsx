@@ -69,11 +69,10 @@ export function TransactionDetails({ t }: { t: number }) {
 export function Difference({ from, to }: { from: number; to: number }) {
   const { snapshot } = useDatabase();
   const loaded = useRead(`${from} ${to}`, (reader, schema) => loadDifference(reader, schema, from, to));
+  // Reading ends at the selected time, and at the limit of datoms.
+  const whole = to <= snapshot.t && !loaded.isLoading && loaded.data?.stoppedAt === undefined ? loaded.data : undefined;
   return (
-    <Card
-      title={`Net changes from t ${from} to t ${to}`}
-      detail={loaded.data && plural(loaded.data.changes.length, "change")}
-    >
+    <Card title={`Net changes from t ${from} to t ${to}`} detail={whole && plural(whole.changes.length, "change")}>
       {to > snapshot.t ? (
         <Later />
       ) : (
