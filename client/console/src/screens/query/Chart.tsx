@@ -1,12 +1,13 @@
 import { Empty } from "../../components/States.tsx";
 import { navigate, useRoute } from "../../state/route.ts";
+import { zoneOf } from "./localTime.ts";
 import { Plot } from "./Plot.tsx";
-import type { ResultPage } from "./run.ts";
+import type { QuerySpec, ResultPage } from "./run.ts";
 import { axesOf, pointsOf } from "./series.ts";
 
-export function Chart({ page }: { page: ResultPage }) {
+export function Chart({ page, spec }: { page: ResultPage; spec: QuerySpec }) {
   const route = useRoute();
-  const axes = axesOf(page);
+  const axes = axesOf(page, route.count("x"));
   if (!axes) {
     return (
       <Empty icon="activity" title="This result cannot be charted">
@@ -15,9 +16,24 @@ export function Chart({ page }: { page: ResultPage }) {
     );
   }
   const valueAt = axes.values.find((at) => at === route.count("y")) ?? axes.values.at(-1) ?? 0;
-  const points = pointsOf(page, axes.label, valueAt);
-  const isLine = (route.get("chart") ?? (points[0]?.time === undefined ? "bar" : "line")) === "line";
+  const zone = zoneOf(spec);
+  const points = pointsOf(page, axes.label, valueAt, zone);
+  const hasTimes = points[0]?.time !== undefined;
+  const isLine = (route.get("chart") ?? (hasTimes ? "line" : "bar")) === "line";
   const nameOf = (at: number) => page.columns[at]?.name;
+  const choice = (label: string, parameter: string, columns: number[], chosen: number) => (
+    <select
+      aria-label={label}
+      value={chosen}
+      onChange={(event) => navigate(route.with({ [parameter]: event.target.value }))}
+    >
+      {columns.map((at) => (
+        <option key={at} value={at}>
+          {nameOf(at)}
+        </option>
+      ))}
+    </select>
+  );
   return (
     <>
       <div className="toolbar">
@@ -29,18 +45,10 @@ export function Chart({ page }: { page: ResultPage }) {
           <option value="bar">Bars</option>
           <option value="line">Line</option>
         </select>
-        <select
-          aria-label="Values"
-          value={valueAt}
-          onChange={(event) => navigate(route.with({ y: event.target.value }))}
-        >
-          {axes.values.map((at) => (
-            <option key={at} value={at}>
-              {nameOf(at)}
-            </option>
-          ))}
-        </select>
-        <span className="muted">by {nameOf(axes.label)}</span>
+        {choice("Values", "y", axes.values, valueAt)}
+        <span className="muted">by</span>
+        {choice("Labels", "x", axes.labels, axes.label)}
+        {hasTimes && <span className="muted">in {zone}</span>}
       </div>
       <Plot points={points} isLine={isLine} title={`${nameOf(valueAt)} by ${nameOf(axes.label)}`} />
     </>

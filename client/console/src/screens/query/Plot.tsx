@@ -5,7 +5,6 @@ import { type Point, ticksOf } from "./series.ts";
 
 const [LEFT, RIGHT_MARGIN, TOP, BOTTOM] = [64, 24, 16, 236];
 const [CHARACTER_WIDTH, LINE_HEIGHT, MAX_SLANTED_LENGTH] = [7, 17, 14];
-const DAY_MS = 86_400_000;
 
 interface Props {
   points: Point[];
@@ -27,16 +26,17 @@ export function Plot(props: Props) {
 }
 
 function Drawing({ points, isLine, title, right }: Props & { right: number }) {
-  const ticks = ticksOf(points.map(({ value }) => value));
+  const ticks = ticksOf(points.flatMap(({ value }) => value ?? []));
   const [low = 0, high = 1] = [ticks[0], ticks.at(-1)];
   const y = (value: number) => BOTTOM - ((value - low) / (high - low)) * (BOTTOM - TOP);
   const band = (right - LEFT) / points.length;
-  const [start = 0, end = 0] = [points[0]?.time, points.at(-1)?.time];
+  // If a row has no time, it is the last, and all points are spaced evenly.
+  const [start = 0, end = start] = [points[0]?.time, points.at(-1)?.time];
   const share = ({ time = 0 }: Point, at: number) =>
     isLine && end > start ? 0.04 + ((time - start) / (end - start)) * 0.92 : (at + 0.5) / points.length;
   const marks = points.map((point, at) => ({ ...point, x: LEFT + share(point, at) * (right - LEFT) }));
   const barWidth = Math.min(band * 0.7, 72);
-  const { labels, isSlanted } = axisLabels(marks, band, end - start);
+  const { labels, isSlanted } = axisLabels(marks, band, end > start);
   return (
     <svg className="chart" height={BOTTOM + (isSlanted ? 84 : 32)} role="img" aria-label={title}>
       {ticks.map((tick) => (
@@ -47,11 +47,18 @@ function Drawing({ points, isLine, title, right }: Props & { right: number }) {
           </text>
         </g>
       ))}
-      {isLine && <polyline points={marks.map(({ x, value }) => `${x},${y(value)}`).join(" ")} />}
+      {isLine &&
+        runsOf(marks).map((run, at) => (
+          <polyline key={at} points={run.map(({ x, value = 0 }) => `${x},${y(value)}`).join(" ")} />
+        ))}
       {marks.map(({ x, value, label, text }, at) => (
         <g key={at} className="mark">
           <title>{`${label}: ${text}`}</title>
-          {isLine ? (
+          {value === undefined ? (
+            <text x={x} y={y(0) - 6} textAnchor="middle">
+              –
+            </text>
+          ) : isLine ? (
             <circle cx={x} cy={y(value)} r={4} />
           ) : (
             <rect
@@ -64,29 +71,37 @@ function Drawing({ points, isLine, title, right }: Props & { right: number }) {
           )}
         </g>
       ))}
-      {labels.map(({ x, label }) => (
+      {labels.map(({ x, axisLabel }) => (
         <text
           key={x}
           transform={`translate(${x} ${BOTTOM + 18}) rotate(${isSlanted ? -40 : 0})`}
           textAnchor={isSlanted ? "end" : "middle"}
         >
-          {label}
+          {axisLabel}
         </text>
       ))}
     </svg>
   );
 }
 
-/** The labels that fit without overlapping. `spanMs` is 0 unless they are times. */
-function axisLabels(marks: Mark[], band: number, spanMs: number): { labels: Mark[]; isSlanted: boolean } {
-  const part = (label: string) => (spanMs > 2 * DAY_MS ? label.slice(0, 10) : `${label.slice(11, 19)} UTC`);
-  const all = spanMs > 0 ? marks.map((mark) => ({ ...mark, label: part(mark.label) })) : marks;
-  const widest = (Math.max(0, ...all.map(({ label }) => label.length)) + 1) * CHARACTER_WIDTH;
-  const isSlanted = spanMs === 0 && widest > band;
+/** The parts of a line, which a row without a value interrupts. */
+function runsOf(marks: Mark[]): Mark[][] {
+  const runs: Mark[][] = [[]];
+  for (const mark of marks) {
+    if (mark.value === undefined) runs.push([]);
+    else runs.at(-1)?.push(mark);
+  }
+  return runs.filter((run) => run.length > 0);
+}
+
+/** The labels that fit without overlapping. */
+function axisLabels(marks: Mark[], band: number, areTimes: boolean): { labels: Mark[]; isSlanted: boolean } {
+  const widest = (Math.max(0, ...marks.map(({ axisLabel }) => axisLabel.length)) + 1) * CHARACTER_WIDTH;
+  const isSlanted = !areTimes && widest > band;
   const labels: Mark[] = [];
-  for (const { label, ...mark } of all) {
+  for (const { axisLabel, ...mark } of marks) {
     if (mark.x - (labels.at(-1)?.x ?? -Infinity) < (isSlanted ? LINE_HEIGHT : widest - 1)) continue;
-    labels.push({ ...mark, label: isSlanted ? clip(label, MAX_SLANTED_LENGTH) : label });
+    labels.push({ ...mark, axisLabel: isSlanted ? clip(axisLabel, MAX_SLANTED_LENGTH) : axisLabel });
   }
   return { labels, isSlanted };
 }

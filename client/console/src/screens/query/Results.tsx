@@ -65,7 +65,7 @@ export function Results({ spec, isEdited, isChart, onError, onWarnings }: Result
         {rows.length === 0 ? (
           <Empty icon="search" title="The query has no results" />
         ) : isChart ? (
-          <Chart page={page} />
+          <Chart page={page} spec={spec} />
         ) : (
           <ResultTable page={page} />
         )}

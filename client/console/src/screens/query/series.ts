@@ -1,45 +1,69 @@
 // Chooses the columns of a chart, and the marks of its value axis.
-import { formatInstant } from "../../model/format.ts";
 import { idOf, isNumeric, plain, typeOf, type Value } from "../../model/value.ts";
+import { timeLabels } from "./localTime.ts";
 import type { ResultPage } from "./run.ts";
 
 export interface Point {
   label: string;
-  /** The position in milliseconds, if the labels are times. */
+  axisLabel: string;
+  /** The position in milliseconds, if the label is a time. */
   time?: number;
-  value: number;
+  /** Absent for nil, and for a number that is not finite. */
+  value?: number;
   /** The exact value, which `value` may round. */
   text: string;
 }
 
-/** The columns that can give the labels, and those that can give the values. */
-export function axesOf({ columns, rows }: ResultPage): { label: number; values: number[] } | undefined {
+export interface Axes {
+  label: number;
+  /** The columns that can give the labels. Each leaves another one for the values. */
+  labels: number[];
+  values: number[];
+}
+
+const NO_VALUE = "no value";
+
+/** Returns nothing if there is no column of numbers with another one to label them. */
+export function axesOf({ columns, rows }: ResultPage, wantedLabel: number | undefined): Axes | undefined {
   const isNumbers = (at: number) => {
     const present = rows.map((row) => row[at] ?? null).filter((value) => value !== null);
     return columns[at]?.type !== "ref" && present.length > 0 && present.every((value) => isNumeric(typeOf(value)));
   };
   const all = columns.map((_, at) => at);
+  const numbers = all.filter(isNumbers);
+  const labels = all.filter((at) => numbers.some((other) => other !== at));
+  const names = labels.filter((at) => !numbers.includes(at));
   const label =
-    all.find((at) => !isNumbers(at) && columns[at]?.type !== "ref") ?? all.find((at) => !isNumbers(at)) ?? 0;
-  const values = all.filter((at) => at !== label && isNumbers(at));
-  return values.length > 0 ? { label, values } : undefined;
+    labels.find((at) => at === wantedLabel) ?? names.find((at) => columns[at]?.type !== "ref") ?? names[0] ?? labels[0];
+  return label === undefined ? undefined : { label, labels, values: numbers.filter((at) => at !== label) };
 }
 
-export function pointsOf({ columns, rows, labels }: ResultPage, labelAt: number, valueAt: number): Point[] {
-  const isTime = rows.every((row) => typeOf(row[labelAt] ?? null) === "instant");
+/** One point for each row. Times are sorted and shown in `zone`, and the rows without one follow them. */
+export function pointsOf(page: ResultPage, labelAt: number, valueAt: number, zone: string): Point[] {
   const labelOf = (value: Value) => {
-    if (isTime) return formatInstant(plain(value));
-    return (columns[labelAt]?.type === "ref" ? labels.get(idOf(value)) : undefined) ?? plain(value).slice(0, 200);
+    if (value === null) return `(${NO_VALUE})`;
+    const name = page.columns[labelAt]?.type === "ref" ? page.labels.get(idOf(value)) : undefined;
+    return name ?? plain(value).slice(0, 200);
   };
-  const points = rows.map(({ [labelAt]: label = null, [valueAt]: value = null }) => ({
-    label: labelOf(label),
-    time: isTime ? Date.parse(plain(label)) : undefined,
-    value: Number(plain(value)),
-    text: plain(value),
-  }));
-  return points
-    .filter(({ value, time }) => Number.isFinite(value + (time ?? 0)))
-    .sort((x, y) => (x.time ?? 0) - (y.time ?? 0));
+  const points = page.rows.map(({ [labelAt]: label = null, [valueAt]: value = null }): Point => {
+    const [time, number] = [typeOf(label) === "instant" ? Date.parse(plain(label)) : NaN, Number(plain(value))];
+    return {
+      label: labelOf(label),
+      axisLabel: labelOf(label),
+      time: Number.isFinite(time) ? time : undefined,
+      value: Number.isFinite(number) ? number : undefined,
+      text: value === null ? NO_VALUE : plain(value),
+    };
+  });
+  const timed = points.filter(({ time }) => time !== undefined).sort((x, y) => (x.time ?? 0) - (y.time ?? 0));
+  const labels = timeLabels(
+    timed.map(({ time = 0 }) => time),
+    zone,
+  );
+  return [
+    ...timed.map((point, at) => ({ ...point, ...labels[at] })),
+    ...points.filter(({ time }) => time === undefined),
+  ];
 }
 
 /** Round numbers that span the values and zero. */
