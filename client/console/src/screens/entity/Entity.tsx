@@ -7,6 +7,7 @@ import { LabelsContext } from "../../components/Value.tsx";
 import { type Id, tOf } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
+import { Deletion, usePresence } from "./Deletion.tsx";
 import { deletion } from "./edits.ts";
 import { EntityFinder } from "./EntityFinder.tsx";
 import { Facts } from "./Facts.tsx";
@@ -35,9 +36,11 @@ function Details({ e }: { e: Id }) {
   const loaded = useRead(e, (reader, schema) => loadEntity(reader, schema, e));
   const namespaces = new Set(loaded.data?.facts.map(({ attribute }) => attribute.namespace));
   const related = schema.attributes.filter(({ namespace }) => namespaces.size === 0 || namespaces.has(namespace));
+  const { exists = false, deletedAt } = usePresence(e) ?? {};
   const label = loaded.data?.labels.get(e);
   return (
     <Page title={label ?? "Entity"} detail={label ? `Entity ${e}` : e} actions={<EntityFinder />}>
+      {deletedAt !== undefined && <Deletion t={deletedAt} />}
       {loaded.data && <HistoryGaps attributes={related} />}
       <div className="columns">
         <Async loaded={loaded}>
@@ -50,7 +53,7 @@ function Details({ e }: { e: Id }) {
                   actions={snapshot.isLive && isRow(e, facts) && <DeleteLink e={e} />}
                 >
                   {facts.length > 0 ? (
-                    <Facts e={e} facts={facts} />
+                    <Facts e={e} facts={facts} canRestore={exists} />
                   ) : (
                     <Empty icon="entity" title="No facts at this time">
                       <p>The entity does not exist yet, has been retracted, or is hidden by a policy.</p>
@@ -62,7 +65,7 @@ function Details({ e }: { e: Id }) {
             </LabelsContext>
           )}
         </Async>
-        <Timeline e={e} />
+        <Timeline e={e} canRestore={exists} />
       </div>
     </Page>
   );

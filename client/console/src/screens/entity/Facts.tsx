@@ -11,7 +11,7 @@ import { EditDialog } from "./EditDialog.tsx";
 import type { Fact } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
-export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
+export function Facts({ e, facts, canRestore }: { e: Id; facts: Fact[]; canRestore: boolean }) {
   const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
   const [edited, setEdited] = useState<Fact>();
   const valueOf = (fact: Fact) => {
@@ -22,7 +22,7 @@ export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
   };
   const actionOf = (fact: Fact) => {
     if (fact.isRemainder || !isEditable(fact.attribute)) return null;
-    if (!snapshot.isLive) return <RestoreButton e={e} attribute={fact.attribute} value={fact.value} />;
+    if (!snapshot.isLive) return canRestore && <RestoreButton e={e} attribute={fact.attribute} value={fact.value} />;
     const [icon, verb] = fact.value === null ? (["add", "Add"] as const) : (["edit", "Edit"] as const);
     return (
       <Button icon={icon} kind="quiet" label={`${verb} :${fact.attribute.ident}`} onClick={() => setEdited(fact)} />

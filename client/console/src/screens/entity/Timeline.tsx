@@ -12,7 +12,7 @@ import { useRoute } from "../../state/route.ts";
 import { hasLongHistory, loadTimeline } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
-export function Timeline({ e }: { e: Id }) {
+export function Timeline({ e, canRestore }: { e: Id; canRestore: boolean }) {
   const route = useRoute();
   const until = route.count("until");
   const { keepsHistory, snapshot } = useDatabase();
@@ -38,7 +38,7 @@ export function Timeline({ e }: { e: Id }) {
               )}
               <ol className="timeline">
                 {timeline.entries.map((entry) => (
-                  <Entry key={entry.transaction.t} {...entry} />
+                  <Entry key={entry.transaction.t} {...entry} canRestore={canRestore} />
                 ))}
               </ol>
               {timeline.older !== undefined && (
@@ -58,10 +58,12 @@ function Entry({
   transaction,
   changes,
   isIncomplete,
+  canRestore,
 }: {
   transaction: Transaction;
   changes: Change[];
   isIncomplete: boolean;
+  canRestore: boolean;
 }) {
   const { schema } = useDatabase();
   return (
@@ -77,7 +79,7 @@ function Entry({
           <div key={at} className="entry-change">
             <AttributeName ident={change.a} />
             <ChangeView change={change} among={changes} />
-            {change.before !== undefined && attribute && isEditable(attribute) && (
+            {canRestore && change.before !== undefined && attribute && isEditable(attribute) && (
               <RestoreButton e={change.e} attribute={attribute} value={change.before} />
             )}
           </div>

@@ -1,9 +1,11 @@
-// The transactions behind Delete and Restore. They only open the transact screen, which commits nothing unasked.
+// The transactions behind Delete, Revert and Restore. They only open the transact screen, which commits nothing unasked.
 import { Reader, type Snapshot } from "../../api/reader.ts";
 import type { Attribute } from "../../model/schema.ts";
 import { type Id, idValue, keyword, toEdn, type Value } from "../../model/value.ts";
 
 export const deletion = (e: Id): string => `[[:db/retractEntity ${e}]]`;
+
+export const reversal = (t: number): string => `[[:db/revert ${t}]]`;
 
 /** Makes an earlier value current again. */
 export async function restoration(latest: Snapshot, e: Id, attribute: Attribute, value: Value): Promise<string> {

@@ -13,6 +13,7 @@ import { loadTransactions } from "../../model/transactions.ts";
 import { idOf, tOf } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
+import { reversal } from "../entity/edits.ts";
 
 const MAX_DATOMS = 10_000;
 
@@ -42,7 +43,7 @@ export function TransactionDetails({ t }: { t: number }) {
       <a
         className="button"
         title="Preview a transaction that undoes this one"
-        href={route.to("transact", { t: undefined, data: `[[:db/revert ${shown}]]` })}
+        href={route.to("transact", { t: undefined, data: reversal(shown) })}
       >
         Revert
       </a>
