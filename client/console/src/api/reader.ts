@@ -14,6 +14,10 @@ export interface Snapshot {
 
 export const databasePath = (name: string): string => `databases/${encodeURIComponent(name)}`;
 
+/** The path of an operation on this incarnation of a database. */
+export const pathOf = ({ name, incarnation }: Snapshot, operation: string): string =>
+  `${databasePath(name)}/${operation}?incarnation=${incarnation}`;
+
 export class Reader {
   constructor(
     readonly snapshot: Snapshot,
@@ -30,8 +34,8 @@ export class Reader {
    * `as_of` keeps the values without history that have just been replaced. The server can discard an old basis.
    */
   async with<T>(operation: string, send: (path: string) => Promise<T>): Promise<T> {
-    const { name, incarnation, t, isLive } = this.snapshot;
-    const path = `${databasePath(name)}/${operation}?incarnation=${incarnation}`;
+    const { t, isLive } = this.snapshot;
+    const path = pathOf(this.snapshot, operation);
     try {
       if (isLive) return await send(`${path}&t=${t}`);
     } catch (error) {

@@ -31,6 +31,12 @@ export function outline(query: string): Outline {
   return { shape, inputs: (sections.get(":in") ?? []).map((form) => form.text).filter((name) => name !== "$") };
 }
 
+/** The forms of a transaction that are vectors, each as the source of its elements. A tag is an element of its own. */
+export function vectorForms(transaction: string): string[][] {
+  const vectors = (read(transaction).forms[0]?.items ?? []).filter(({ text }) => text.startsWith("["));
+  return vectors.map(({ items = [] }) => items.map(({ text }) => text));
+}
+
 /** Whether the text is one complete value without comments, so that it cannot affect what surrounds it. */
 export function isSingleForm(text: string): boolean {
   const { forms, isComplete } = read(text);

@@ -1,20 +1,20 @@
 // The form that adds or edits a row. It only opens the transact screen, which previews the change.
 import { useState } from "react";
-import { Reader, type Snapshot } from "../../api/reader.ts";
+import { Reader } from "../../api/reader.ts";
 import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
 import { Form } from "../../components/Form.tsx";
 import { Failure } from "../../components/States.tsx";
 import { requiredOf } from "../../model/required.ts";
 import { resolveEntry } from "../../model/targets.ts";
-import { type Id, idOf, isProvisional } from "../../model/value.ts";
+import type { Id } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useAction } from "../../state/load.ts";
 import { navigate, useRoute } from "../../state/route.ts";
-import { speculate } from "../transact/preview.ts";
+import { loadPreview } from "../transact/preview.ts";
 import { FieldEditor } from "./FieldEditor.tsx";
 import { type Field, isChanged, isFilled } from "./fields.ts";
-import { type FieldErrors, TEMPID, transactionOf } from "./transaction.ts";
+import { type FieldErrors, transactionOf } from "./transaction.ts";
 
 interface Props {
   title: string;
@@ -44,7 +44,8 @@ export function RowDialog({ title, e, namespaces, initial, focus, onClose }: Pro
     );
     setErrors(errors);
     if (errors.size > 0) throw new Error(`check ${[...errors.keys()].map((ident) => `:${ident}`).join(", ")}`);
-    await check(latest, data, fields);
+    const obstacle = (await loadPreview(latest, schema, data))?.obstacle;
+    if (obstacle) throw new Error(obstacle);
     navigate(route.to("transact", { data }));
   };
   return (
@@ -76,12 +77,4 @@ export function RowDialog({ title, e, namespaces, initial, focus, onClose }: Pro
       </Form>
     </Dialog>
   );
-}
-
-/** Reports a rejection while the form is still open. With an existing identity, a new row would overwrite another. */
-async function check(latest: Snapshot, data: string, fields: Field[]): Promise<void> {
-  const id = (await speculate(latest, data)).tempids[TEMPID];
-  if (id === undefined || isProvisional(idOf(id))) return;
-  const keys = fields.filter((field) => field.attribute.isIdentity && isFilled(field));
-  throw new Error(`another row already has this ${keys.map(({ attribute }) => attribute.name).join(" or ")}`);
 }

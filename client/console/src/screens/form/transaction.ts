@@ -3,9 +3,8 @@ import { sentence } from "../../model/format.ts";
 import type { Attribute } from "../../model/schema.ts";
 import type { Entry } from "../../model/targets.ts";
 import { type Id, toEdn } from "../../model/value.ts";
+import { newRowTempid } from "../transact/intent.ts";
 import { type Field, hasValue, isChanged, isFilled, keptValue } from "./fields.ts";
-
-export const TEMPID = "new row";
 
 /** Returns the EDN of an entry, or throws. */
 type Resolve = (attribute: Attribute, entry: Entry) => Promise<string>;
@@ -44,7 +43,7 @@ async function valuesOf({ attribute, slots }: Field, resolve: Resolve): Promise<
 }
 
 function formsOf(e: Id | undefined, { attribute: { ident, isMany }, stored }: Field, after: string[]): string[] {
-  const [before, subject] = [stored.map(toEdn), `${e ?? toEdn(TEMPID)} :${ident}`];
+  const [before, subject] = [stored.map(toEdn), `${e ?? toEdn(newRowTempid(1))} :${ident}`];
   const added = after.filter((edn) => !before.includes(edn));
   const removed = before.filter((edn) => !after.includes(edn));
   // This fails if another transaction has changed the value.

@@ -6,13 +6,15 @@ import { Async, Empty, Notice } from "../../components/States.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
 import { Warnings } from "../../components/Warnings.tsx";
 import type { Change } from "../../model/changes.ts";
-import { plural } from "../../model/format.ts";
+import { plural, sentence } from "../../model/format.ts";
 import { namespaceOf } from "../../model/schema.ts";
-import { type Id, idOf } from "../../model/value.ts";
+import type { Id } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import type { Loaded } from "../../state/load.ts";
 import { TransactionDetails } from "../transactions/Difference.tsx";
 import type { Preview } from "./preview.ts";
+
+const MAX_OMISSIONS = 5;
 
 export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> }) {
   const { data, error, isLoading } = loaded;
@@ -29,26 +31,25 @@ export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> })
   );
 }
 
-function Changes({ changes, labels, excises, deleted, warnings, dangling: [dangling] }: Preview) {
-  if (changes.length === 0) {
-    return (
-      <Empty icon="check" title="This changes nothing">
-        <p>The database already has the facts to add, and no longer has those to remove.</p>
-      </Empty>
-    );
-  }
+function Changes({ changes, labels, excises, deleted, warnings, obstacle, omissions }: Preview) {
   return (
     <LabelsContext value={labels}>
       <Warnings warnings={warnings} />
-      {excises && <Notice kind="warning">This transaction erases data permanently, including its history.</Notice>}
-      {dangling && (
-        <Notice kind="warning">
-          This cannot be committed: :{dangling.a} would refer to entity {idOf(dangling.after ?? null)}, which does not
-          exist or has been deleted.
+      {obstacle && <Notice kind="warning">This cannot be committed: {obstacle}.</Notice>}
+      {omissions.slice(0, MAX_OMISSIONS).map((omission, at) => (
+        <Notice key={at} kind="warning">
+          {sentence(omission)}.
         </Notice>
-      )}
+      ))}
+      {excises && <Notice kind="warning">This transaction erases data permanently, including its history.</Notice>}
       {deleted.size > 0 && <Notice kind="warning">{describeDeletion(changes, deleted)}</Notice>}
-      <ChangeTable changes={changes} />
+      {changes.length > 0 ? (
+        <ChangeTable changes={changes} />
+      ) : (
+        <Empty icon="check" title="This changes nothing">
+          <p>The database already has the facts to add, and no longer has those to remove.</p>
+        </Empty>
+      )}
     </LabelsContext>
   );
 }

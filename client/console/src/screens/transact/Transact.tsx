@@ -36,7 +36,7 @@ export function Transact() {
 
   const obstacle = missingRole(useCaller(), latest.name, "writer");
   const previewed = preview.data?.text === text && !preview.error && !preview.isLoading ? preview.data : undefined;
-  const isSound = previewed !== undefined && previewed.changes.length > 0 && previewed.dangling.length === 0;
+  const isSound = previewed !== undefined && previewed.changes.length > 0 && !previewed.obstacle;
   const canCommit = !obstacle && !commit.isBusy && isSound && !unconfirmed;
   const send = (shown: Preview) => commit.send(shown, () => renewToken(latest, schema, shown));
   const submit = () => canCommit && (previewed.excises ? setConfirming(text) : send(previewed));

@@ -1,4 +1,5 @@
 import { request } from "../../api/http.ts";
+import { pathOf } from "../../api/reader.ts";
 import { Button } from "../../components/Button.tsx";
 import { Code } from "../../components/Page.tsx";
 import { Failure, Notice } from "../../components/States.tsx";
@@ -6,7 +7,6 @@ import { clip } from "../../model/format.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useLoad } from "../../state/load.ts";
 import type { Sent } from "./commit.ts";
-import { pathOf } from "./preview.ts";
 
 interface Props {
   sent: Sent;

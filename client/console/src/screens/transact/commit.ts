@@ -1,11 +1,11 @@
 // Commits a transaction at most once, also across lost responses and reloads.
 import { useEffect, useRef, useState } from "react";
 import { Problem } from "../../api/http.ts";
+import { pathOf } from "../../api/reader.ts";
 import type { Report } from "../../api/types.ts";
 import { isUnknownOutcome, transact } from "../../api/write.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useOwnStore } from "../../state/owner.ts";
-import { pathOf } from "./preview.ts";
 
 export interface Sent {
   text: string;
