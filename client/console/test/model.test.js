@@ -13,7 +13,7 @@ const { requiredOf } = await load("model/required");
 const { isSecret } = await load("model/secrets");
 const { pageQuery, viewOf } = await load("screens/data/tableQuery");
 const { storedField, withEntry, withoutSlot } = await load("screens/form/fields");
-const { transactionOf } = await load("screens/form/transaction");
+const { transactionOf, transactionText } = await load("screens/form/transaction");
 const { link, Route } = await load("state/route");
 const { ticksOf } = await load("screens/query/series");
 
@@ -177,13 +177,15 @@ test("an edit writes only the values that differ, and keeps a required one", asy
     storedField({ ident, type: "string", isMany: ident === "many" }, values, new Map());
   const typed = (field, ...texts) => texts.reduce((field, text, at) => withEntry(field, at, { text }), field);
   const resolve = async ({ type }, { text }) => parseInput(type, text).edn;
-  const edit = (...fields) => transactionOf("1", fields, new Set(["key"]), resolve);
+  const edit = (...fields) => transactionOf("1", { fields }, { resolve, required: () => new Set(["key"]) });
   for (const [fields, data] of [
     [[field("a", ""), field("key"), typed(field("b", "x\r\ny"), "x\ny")], "[]"],
     [[typed(field("a", "x"), "y"), typed(field("b"), "z")], '[[:db/cas 1 :a "x" "y"]\n [:db/cas 1 :b nil "z"]]'],
     [[typed(field("a", "x"), ""), withoutSlot(field("b", ""), 0)], '[[:db/retract 1 :a "x"]\n [:db/retract 1 :b ""]]'],
     [[typed(field("many", "x", "y"), "y", "z", "z")], '[[:db/retract 1 :many "x"]\n [:db/add 1 :many "z"]]'],
-  ])
-    assert.deepEqual(await edit(...fields), { data, errors: new Map() });
+  ]) {
+    const { forms, errors } = await edit(...fields);
+    assert.deepEqual([transactionText(forms), errors], [data, new Map()]);
+  }
   assert.deepEqual([...(await edit(typed(field("key", "x"), ""))).errors.keys()], ["key"]);
 });

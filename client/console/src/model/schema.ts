@@ -14,6 +14,7 @@ export interface Attribute {
   target?: string;
   isMany: boolean;
   isUnique: boolean;
+  isComponent: boolean;
   keepsHistory: boolean;
   /** Whether it is a unique identity, which an imported primary key becomes. */
   isIdentity: boolean;
@@ -108,6 +109,7 @@ function attributeOf(entity: Value): Attribute {
     target: plain(field(entity, "db.ref/target") ?? "") || undefined,
     isMany: option("db/cardinality") === "many",
     isUnique: unique !== undefined,
+    isComponent: field(entity, "db/isComponent") === true,
     keepsHistory: !field(entity, "db/noHistory"),
     isIdentity: unique === "identity",
     members: Array.isArray(members) ? members.map(plain) : undefined,

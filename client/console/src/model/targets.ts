@@ -73,7 +73,7 @@ export async function findTargets(reader: Reader, schema: Schema, attribute: Att
 }
 
 /** The namespace that a checked reference declares, or those that some of its values have, or else a guess. */
-async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attribute): Promise<string[]> {
+export async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attribute): Promise<string[]> {
   const known = await loadTargets(reader, schema, [attribute]);
   if (known.length > 0) return known.map(({ target }) => target);
   return schema.namespaces.has(attribute.name) ? [attribute.name] : [attribute.name, ...schema.namespaces.keys()];

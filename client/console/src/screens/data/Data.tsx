@@ -1,7 +1,6 @@
 // One table per namespace.
-import { type ReactNode, useState } from "react";
+import type { ReactNode } from "react";
 import type { Reader } from "../../api/reader.ts";
-import { Button } from "../../components/Button.tsx";
 import { Download } from "../../components/Download.tsx";
 import { HistoryGaps } from "../../components/HistoryGaps.tsx";
 import { Icon } from "../../components/Icon.tsx";
@@ -15,7 +14,7 @@ import { field, idOf, type Value } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
 import { EmptyDatabase } from "../start/EmptyDatabase.tsx";
-import { AddRowDialog } from "./AddRow.tsx";
+import { AddRow } from "./AddRow.tsx";
 import { Columns, useHiddenColumns } from "./Columns.tsx";
 import { downloadTable } from "./download.ts";
 import { FilterLabels, Filters } from "./Filters.tsx";
@@ -82,16 +81,10 @@ function TableCard({ view, query, columns }: { view: TableView; query: string; c
 
 function Actions({ view }: { view: TableView }) {
   const { isLive } = useDatabase().snapshot;
-  const [isAdding, setAdding] = useState(false);
   return (
     <>
       {view.attributes.some(isSearchable) && <SearchField label="Search words" />}
-      {isLive && (
-        <Button icon="add" onClick={() => setAdding(true)}>
-          Add row
-        </Button>
-      )}
-      {isLive && isAdding && <AddRowDialog view={view} onClose={() => setAdding(false)} />}
+      {isLive && <AddRow view={view} />}
     </>
   );
 }

@@ -77,7 +77,7 @@ export function pageQuery(view: TableView): string {
 /** All rows, attributes and values, as a person would ask for them. `target` is the pattern of a reference. */
 export function wholeQuery(view: TableView, target?: string): string {
   // Without a pattern of its own, a component would be pulled whole.
-  const targetOf = ({ traits }: Attribute) => target ?? (traits.includes("component") ? "[:db/id]" : undefined);
+  const targetOf = ({ isComponent }: Attribute) => target ?? (isComponent ? "[:db/id]" : undefined);
   const pattern = view.attributes.map((attribute) => pulled(attribute, "nil", targetOf(attribute)));
   return query(view, pattern, allRows(view), "");
 }

@@ -7,7 +7,10 @@ import { LabelsContext } from "../../components/Value.tsx";
 import { type Id, tOf } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
+import { RowDialog } from "../form/RowDialog.tsx";
+import { useFormDraft } from "../form/rowForm.ts";
 import { Deletion, usePresence } from "./Deletion.tsx";
+import { editForm, storedFields } from "./editForm.ts";
 import { deletion } from "./edits.ts";
 import { EntityFinder } from "./EntityFinder.tsx";
 import { Facts } from "./Facts.tsx";
@@ -37,6 +40,7 @@ function Details({ e }: { e: Id }) {
   const namespaces = new Set(loaded.data?.facts.map(({ attribute }) => attribute.namespace));
   const related = schema.attributes.filter(({ namespace }) => namespaces.size === 0 || namespaces.has(namespace));
   const { exists = false, deletedAt } = usePresence(e) ?? {};
+  const draft = useFormDraft(`entity ${e}`);
   const label = loaded.data?.labels.get(e);
   return (
     <Page title={label ?? "Entity"} detail={label ? `Entity ${e}` : e} actions={<EntityFinder />}>
@@ -53,7 +57,12 @@ function Details({ e }: { e: Id }) {
                   actions={snapshot.isLive && isRow(e, facts) && <DeleteLink e={e} />}
                 >
                   {facts.length > 0 ? (
-                    <Facts e={e} facts={facts} canRestore={exists} />
+                    <Facts
+                      e={e}
+                      facts={facts}
+                      canRestore={exists}
+                      onEdit={(fact) => draft.setForm(editForm(schema, e, { facts, labels }, fact))}
+                    />
                   ) : (
                     <Empty icon="entity" title="No facts at this time">
                       <p>The entity does not exist yet, has been retracted, or is hidden by a policy.</p>
@@ -67,6 +76,10 @@ function Details({ e }: { e: Id }) {
         </Async>
         <Timeline e={e} canRestore={exists} />
       </div>
+      {/* The form stays open if another transaction deletes the entity. */}
+      {snapshot.isLive && draft.form && (
+        <RowDialog {...draft} form={draft.form} currentField={loaded.data && storedFields(loaded.data)} />
+      )}
     </Page>
   );
 }

@@ -1,4 +1,3 @@
-import { useState } from "react";
 import { Button } from "../../components/Button.tsx";
 import { AttributeName } from "../../components/Changes.tsx";
 import { PagedTable } from "../../components/Table.tsx";
@@ -7,13 +6,18 @@ import { isEditable, type Schema } from "../../model/schema.ts";
 import { type Id, toEdn } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
-import { EditDialog } from "./EditDialog.tsx";
 import type { Fact } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
-export function Facts({ e, facts, canRestore }: { e: Id; facts: Fact[]; canRestore: boolean }) {
+interface Props {
+  e: Id;
+  facts: Fact[];
+  canRestore: boolean;
+  onEdit: (fact: Fact) => void;
+}
+
+export function Facts({ e, facts, canRestore, onEdit }: Props) {
   const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
-  const [edited, setEdited] = useState<Fact>();
   const valueOf = (fact: Fact) => {
     if (!fact.isRemainder) return <ValueView value={fact.value} type={fact.attribute.type} />;
     return (
@@ -24,35 +28,30 @@ export function Facts({ e, facts, canRestore }: { e: Id; facts: Fact[]; canResto
     if (fact.isRemainder || !isEditable(fact.attribute)) return null;
     if (!snapshot.isLive) return canRestore && <RestoreButton e={e} attribute={fact.attribute} value={fact.value} />;
     const [icon, verb] = fact.value === null ? (["add", "Add"] as const) : (["edit", "Edit"] as const);
-    return (
-      <Button icon={icon} kind="quiet" label={`${verb} :${fact.attribute.ident}`} onClick={() => setEdited(fact)} />
-    );
+    return <Button icon={icon} kind="quiet" label={`${verb} :${fact.attribute.ident}`} onClick={() => onEdit(fact)} />;
   };
   return (
-    <>
-      <PagedTable
-        label="Facts"
-        rows={snapshot.isLive ? withEmptyFields(facts, schema) : facts}
-        size={100}
-        keyOf={keyOf}
-        columns={[
-          {
-            name: "Attribute",
-            cell: ({ attribute }, above) =>
-              above?.attribute.id !== attribute.id && <AttributeName ident={attribute.ident} />,
-          },
-          { name: "Value", className: "wide wrap", cell: valueOf },
-          { name: "Since", cell: (fact) => fact.t !== undefined && <TransactionLink t={fact.t} /> },
-          {
-            name: "Actions",
-            header: <span className="hidden">Actions</span>,
-            className: "actions",
-            cell: actionOf,
-          },
-        ]}
-      />
-      {edited && <EditDialog e={e} facts={facts} chosen={edited} onClose={() => setEdited(undefined)} />}
-    </>
+    <PagedTable
+      label="Facts"
+      rows={snapshot.isLive ? withEmptyFields(facts, schema) : facts}
+      size={100}
+      keyOf={keyOf}
+      columns={[
+        {
+          name: "Attribute",
+          cell: ({ attribute }, above) =>
+            above?.attribute.id !== attribute.id && <AttributeName ident={attribute.ident} />,
+        },
+        { name: "Value", className: "wide wrap", cell: valueOf },
+        { name: "Since", cell: (fact) => fact.t !== undefined && <TransactionLink t={fact.t} /> },
+        {
+          name: "Actions",
+          header: <span className="hidden">Actions</span>,
+          className: "actions",
+          cell: actionOf,
+        },
+      ]}
+    />
   );
 }
 

@@ -1,72 +1,55 @@
 // The form that adds or edits a row. It only opens the transact screen, which previews the change.
 import { useState } from "react";
-import { Reader } from "../../api/reader.ts";
+import { Reader, type Snapshot } from "../../api/reader.ts";
 import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
 import { Form } from "../../components/Form.tsx";
 import { Failure } from "../../components/States.tsx";
-import { requiredOf } from "../../model/required.ts";
+import type { Attribute, Schema } from "../../model/schema.ts";
 import { resolveEntry } from "../../model/targets.ts";
 import type { Id } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useAction } from "../../state/load.ts";
 import { navigate, useRoute } from "../../state/route.ts";
 import { loadPreview } from "../transact/preview.ts";
-import { FieldEditor } from "./FieldEditor.tsx";
-import { type Field, isChanged, isFilled } from "./fields.ts";
-import { type FieldErrors, transactionOf } from "./transaction.ts";
+import { type Field, isChanged, requiredFields } from "./fields.ts";
+import { RowFields } from "./RowFields.tsx";
+import type { FormDraft, RowForm } from "./rowForm.ts";
+import { type FieldErrors, transactionOf, transactionText } from "./transaction.ts";
 
-interface Props {
-  title: string;
-  /** Absent for a new row. */
-  e?: Id;
-  /** The tables of the row. */
-  namespaces: string[];
-  /** Later changes of these are ignored. */
-  initial: Field[];
-  /** The input that gets the focus, instead of the first. */
-  focus?: { ident: string; slot: number };
-  onClose: () => void;
+interface Props extends FormDraft {
+  form: RowForm;
+  /** Returns a field with the values that the row has now. */
+  currentField?: (attribute: Attribute) => Field;
 }
 
-export function RowDialog({ title, e, namespaces, initial, focus, onClose }: Props) {
+export function RowDialog({ form, setForm, recordPreview, currentField }: Props) {
   const [route, { latest, schema }, action] = [useRoute(), useDatabase(), useAction()];
-  const [fields, setFields] = useState(initial);
-  const [untouched] = useState(fields);
   const [errors, setErrors] = useState<FieldErrors>(new Map());
-  const present = fields.filter(isFilled).map(({ attribute }) => attribute.ident);
-  const required = requiredOf(schema, namespaces, present);
-  const hasChanges = fields.some(isChanged);
+  const hasChanges = form.fields.some(isChanged);
   const submit = async () => {
-    const reader = new Reader(latest);
-    const { data, errors } = await transactionOf(e, fields, required, (attribute, entry) =>
-      resolveEntry(reader, schema, attribute, entry),
-    );
+    const { forms, errors } = await transactionOf(form.e, form, {
+      resolve: (attribute, entry) => resolveEntry(new Reader(latest), schema, attribute, entry),
+      required: (row) => requiredFields(schema, row),
+    });
     setErrors(errors);
-    if (errors.size > 0) throw new Error(`check ${[...errors.keys()].map((ident) => `:${ident}`).join(", ")}`);
-    const obstacle = (await loadPreview(latest, schema, data))?.obstacle;
-    if (obstacle) throw new Error(obstacle);
+    const invalid = new Set([...errors.keys()].map((path) => `:${path.split(" ").at(-1)}`));
+    if (invalid.size > 0) throw new Error(`check ${[...invalid].join(", ")}`);
+    const data = await checkedText(latest, schema, form.e, forms);
+    recordPreview(data);
     navigate(route.to("transact", { data }));
   };
   return (
-    <Dialog title={title} isDirty={hasChanges && fields !== untouched} onClose={onClose}>
+    <Dialog title={form.title} isDirty={hasChanges && form.isEdited} onClose={() => setForm()}>
       <Form onSubmit={() => hasChanges && action.run(submit)}>
-        <div className="fields">
-          {fields.map((field, at) => {
-            const { ident, namespace, name } = field.attribute;
-            return (
-              <FieldEditor
-                key={ident}
-                field={field}
-                label={namespaces.length === 1 && namespace === namespaces[0] ? name : ident}
-                isRequired={required.has(ident)}
-                error={errors.get(ident)}
-                focused={focus?.ident === ident ? focus.slot : undefined}
-                onChange={(changed) => setFields(fields.with(at, changed))}
-              />
-            );
-          })}
-        </div>
+        <RowFields
+          row={form}
+          prefix=""
+          errors={errors}
+          focus={form.focus}
+          currentField={currentField}
+          onChange={({ fields }) => setForm({ ...form, fields, isEdited: true, previewed: undefined })}
+        />
         {action.error && <Failure error={action.error} />}
         <div className="row spread">
           <span className="muted">An empty field has no value.</span>
@@ -77,4 +60,14 @@ export function RowDialog({ title, e, namespaces, initial, focus, onClose }: Pro
       </Form>
     </Dialog>
   );
+}
+
+/** Reports a rejection while the form is still open. Clearing all values of a row deletes it, with the references to it. */
+async function checkedText(latest: Snapshot, schema: Schema, e: Id | undefined, forms: string[]): Promise<string> {
+  const load = (forms: string[]) => loadPreview(latest, schema, transactionText(forms));
+  const edit = await load(forms);
+  const isCleared = e !== undefined && edit?.deleted.has(e);
+  const preview = isCleared ? await load([...forms, `[:db/retractEntity ${e}]`]) : edit;
+  if (preview?.obstacle) throw new Error(preview.obstacle);
+  return preview?.text ?? "";
 }

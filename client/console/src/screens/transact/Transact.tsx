@@ -10,6 +10,7 @@ import { useCaller, useDatabase } from "../../state/database.ts";
 import { useDraft } from "../../state/draft.ts";
 import { useChange, useDebounced, useLoad } from "../../state/load.ts";
 import { replace, useRoute } from "../../state/route.ts";
+import { useDiscardForm } from "../form/rowForm.ts";
 import { isConflict, useCommit } from "./commit.ts";
 import { Committed, PreviewCard } from "./Outcome.tsx";
 import { loadPreview, type Preview, renewToken } from "./preview.ts";
@@ -25,8 +26,10 @@ export function Transact() {
   const preview = useLoad(settled, (signal) => loadPreview(latest, schema, settled, signal), latest.t);
   const [confirming, setConfirming] = useState<string>();
   if (confirming !== undefined && confirming !== text) setConfirming(undefined);
+  const discardForm = useDiscardForm();
   const onCommitted = (committed: string) => {
     discard(committed);
+    discardForm(committed);
     if (committed === text) replace(route.to("transact", { t: undefined }));
   };
   const commit = useCommit(onCommitted, preview.reload);
