@@ -10,9 +10,9 @@ export const mentionedIds = (message: string): Id[] =>
   [...message.matchAll(MENTION)].flatMap(([, id]) => (id === undefined || isProvisional(id) ? [] : id));
 
 export function withNames(message: string, labels: Labels): string {
-  return message.replace(MENTION, (text, id: Id | undefined) => {
+  return message.replace(MENTION, (text, id: Id | undefined, at: number) => {
     if (id === undefined) return text;
-    if (isProvisional(id)) return "(new)";
+    if (isProvisional(id) && message.endsWith("entity ", at)) return "(new)";
     return labels.has(id) ? `“${labels.get(id)}”` : text;
   });
 }
