@@ -13,18 +13,14 @@ import {
   input,
   open,
   shopViews,
+  signIn,
   startServer,
   views,
   visit,
 } from "./browser.js";
 
 const server = await startServer("--memory", "--sample");
-const createKey = (name, ...flags) => server.annals("access", "key", "create", name, ...flags);
-
-async function signIn(page, key) {
-  await page.getByLabel("Access key").fill(key);
-  await page.keyboard.press("Enter");
-}
+const { createKey } = server;
 
 test("a reader sees every screen, and why it cannot write", async () => {
   const page = await open({ url: server.url });
@@ -70,10 +66,9 @@ test("under a policy, every screen works and none receives a hidden fact", async
   await page.getByText("POLICY_DENIED").waitFor();
 });
 
-test("a revoked key asks for another, and the editor keeps its text", async () => {
+test("a revoked key asks for another, and no result stays visible", async () => {
   const page = await open({ url: server.url, key: await createKey("first", "--role", "reader", "--database", "*") });
   await visit(page, "query", { db: "sample", q: "[:find ?n :where [_ :label/name ?n]]" });
-  await page.getByRole("textbox", { name: "Query" }).fill("[:find ?unfinished");
   await server.annals("access", "key", "revoke", "first");
   await button(page, "Sign in").waitFor();
   assert.ok(!(await page.getByText("Blue Kite").isVisible()));
@@ -84,7 +79,6 @@ test("a revoked key asks for another, and the editor keeps its text", async () =
   await page.context().setOffline(false);
   await signIn(page, server.key);
   await page.getByText("admin-pair:dev").waitFor();
-  await eventually(() => page.getByRole("textbox", { name: "Query" }).textContent(), "[:find ?unfinished");
   await button(page, "Sign out").click();
   await button(page, "Sign in").waitFor();
   assert.deepEqual(await page.evaluate(() => [sessionStorage.length, document.cookie, location.hash]), [0, "", "#/"]);

@@ -39,7 +39,8 @@ export async function startServer(...flags) {
     await api(`databases/${name}`, undefined, "PUT");
     for (const data of transactions) await transact(name, data);
   };
-  return { ...server, api, transact, query, create };
+  const createKey = (name, ...flags) => server.annals("access", "key", "create", name, ...flags);
+  return { ...server, api, transact, query, create, createKey };
 }
 
 export const range = (count, of) => Array.from({ length: count }, (_, at) => of(at));
@@ -92,6 +93,11 @@ export async function settled(page) {
 export const button = (page, name) => page.getByRole("button", { name, exact: true });
 export const link = (page, name) => page.getByRole("link", { name, exact: true });
 
+export async function signIn(page, key) {
+  await page.getByLabel("Access key").fill(key);
+  await page.keyboard.press("Enter");
+}
+
 /** An input of the form for a row. */
 export const input = (page, name) => page.getByRole("dialog").getByLabel(name, { exact: true });
 
@@ -109,6 +115,15 @@ export async function commit(page) {
   await page.getByText("Committed as transaction").waitFor();
 }
 
+/** Commits what is previewed, after `meanwhile` has made a change that the page has not yet seen. */
+export async function commitAfter(page, meanwhile) {
+  const held = new Promise((resolve) => page.route("**/transact?*", resolve, { times: 1 }));
+  await button(page, "Commit").click();
+  const route = await held;
+  await meanwhile();
+  await route.continue();
+}
+
 export async function addFilter(page, name, text) {
   await button(page, "Add filter").click();
   await page.getByLabel("Attribute").selectOption(name);
@@ -122,9 +137,9 @@ export async function downloadCsv(page) {
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "CSV").click()]);
   const text = readFileSync(await download.path(), "utf8");
   const rows = [[]];
-  for (const [, quoted, bare, end] of text.matchAll(/(?:"((?:[^"]|"")*)"|([^",\n]*))([,\n])/gy)) {
+  for (const [, quoted, bare, end] of text.matchAll(/(?:"((?:[^"]|"")*)"|([^",\r\n]*))(,|\r?\n)/gy)) {
     rows.at(-1).push(bare ?? quoted.replaceAll('""', '"'));
-    if (end === "\n") rows.push([]);
+    if (end !== ",") rows.push([]);
   }
   return rows.slice(0, -1);
 }

@@ -69,3 +69,24 @@ test("every screen works while a peer server is killed, and the cluster screen w
   }
   await page.getByText("3 of 3").waitFor();
 });
+
+test("without a majority, the cluster screen names no leader and warns that commits are impossible", async () => {
+  const page = await open(proxied);
+  await visit(page, "cluster");
+  await eventually(async () => (await column(page, "Transactors", 1)).sort(), ["follower", "follower", "leader"]);
+  const roles = await column(page, "Transactors", 1);
+  const followers = (await processes("members")).filter((_, at) => roles[at] === "follower");
+  const warning = page.getByText("Commits are impossible.");
+  try {
+    process.kill(followers[0], "SIGSTOP");
+    await page.getByText("2 of 3").waitFor();
+    assert.equal(await warning.count(), 0);
+    process.kill(followers[1], "SIGSTOP");
+    await warning.waitFor();
+    assert.equal(await page.getByText(/^(Transactor \d|leader)$/).count(), 0);
+  } finally {
+    for (const pid of followers) process.kill(pid, "SIGCONT");
+  }
+  await page.getByText(/^Transactor \d$/).waitFor();
+  assert.equal(await warning.count(), 0);
+});

@@ -9,6 +9,7 @@ import {
   cells,
   column,
   commit,
+  commitAfter,
   downloadCsv,
   eventually,
   input,
@@ -49,24 +50,15 @@ async function openAnn(db) {
   return { page, e, find, latest: async () => (await server.api(`databases/${db}`)).t };
 }
 
-/** Commits what is previewed, after another transaction that the page has not yet seen. */
-async function commitAfter(page, db, data) {
-  const held = new Promise((resolve) => page.route("**/transact?*", resolve, { times: 1 }));
-  await button(page, "Commit").click();
-  const route = await held;
-  await server.transact(db, data);
-  await route.continue();
-}
-
 test("a commit fails if its preview is out of date, but not after an unrelated change", async () => {
   const { page, e, latest } = await openAnn("stale");
   await visit(page, "transact", { db: "stale", data: `[[:db/retractEntity ${e}]]` });
   await page.getByText("2 rows of task").waitFor();
-  await commitAfter(page, "stale", `[{:task/owner ${e}}]`);
+  await commitAfter(page, () => server.transact("stale", `[{:task/owner ${e}}]`));
   await page.getByText("Nothing was committed").waitFor();
   await page.getByText("3 rows of task").waitFor();
   assert.equal(await latest(), 3);
-  await commitAfter(page, "stale", '[{:team/name "Green"}]');
+  await commitAfter(page, () => server.transact("stale", '[{:team/name "Green"}]'));
   await page.getByText("Committed as transaction 5.").waitFor();
 });
 
@@ -78,7 +70,9 @@ test("a commit succeeds after a change to what it has read, if its effect is the
     ["[[:db/revert 4]]", 6],
   ]) {
     await visit(page, "transact", { db: "busy", data });
-    await commitAfter(page, "busy", `[{:db/id ${e} :member/first-name "Ann ${t}"} {:team/name "Team ${t}"}]`);
+    await commitAfter(page, () =>
+      server.transact("busy", `[{:db/id ${e} :member/first-name "Ann ${t}"} {:team/name "Team ${t}"}]`),
+    );
     await page.getByText(`Committed as transaction ${t}.`).waitFor();
   }
 });
@@ -88,7 +82,7 @@ test("removing a value that someone else has replaced commits nothing", async ()
   await button(page, "Edit :member/last-name").click();
   await input(page, "last-name").clear();
   await button(page, "Preview").click();
-  await commitAfter(page, "removal", `[[:db/add ${e} :member/last-name "Silva"]]`);
+  await commitAfter(page, () => server.transact("removal", `[[:db/add ${e} :member/last-name "Silva"]]`));
   await page.getByText("Nothing was committed").waitFor();
   await page.getByText("This changes nothing").waitFor();
   assert.deepEqual([await button(page, "Commit").isDisabled(), await latest()], [true, 3]);
@@ -109,7 +103,7 @@ test("a reference to nothing is not committed, whether it is restored, typed or 
   await assertBlocked(9534319);
   await visit(page, "transact", { db, data: `[[:db/add ${e} :member/team ${redwood}]]` });
   await eventually(() => cells(page, "Changes"), [["Ann Berg", ":member/team", "added Redwood"]]);
-  await commitAfter(page, db, `[[:db/retractEntity ${redwood}]]`);
+  await commitAfter(page, () => server.transact(db, `[[:db/retractEntity ${redwood}]]`));
   await assertBlocked(redwood);
   assert.equal(await latest(), 4);
 });

@@ -7,10 +7,12 @@ const load = async (path) => (await runnerImport(new URL(`../src/${path}.ts`, im
 const { netChanges } = await load("model/changes");
 const { isSingleForm, offsetOfByte, outline } = await load("model/edn");
 const { excerpt } = await load("model/excerpt");
-const { formatInstant } = await load("model/format");
+const { containsFolded, formatInstant } = await load("model/format");
 const { impliesUtc, inputText, parseInput } = await load("model/input");
+const { mentionedIds, withNames } = await load("model/mentions");
 const { requiredOf } = await load("model/required");
 const { isSecret } = await load("model/secrets");
+const { parsePeriod } = await load("model/time");
 const { pageQuery, viewOf } = await load("screens/data/tableQuery");
 const { storedField, withEntry, withoutSlot } = await load("screens/form/fields");
 const { transactionOf, transactionText } = await load("screens/form/transaction");
@@ -114,6 +116,42 @@ test("a time is shown with its zone, and a field reads it back", () => {
   }
   assert.equal(parseInput("instant", "2025-01-31 12:00+02:00").edn, '#inst "2025-01-31T12:00:00+02:00"');
   assert.ok(!impliesUtc("instant", "2025-01-31 12:00+02:00") && !impliesUtc("string", "2025-01-31"));
+});
+
+test("a typed time stands for its whole day, minute or second, and must exist", () => {
+  for (const [typed, first, last] of [
+    ["2024-02-29", "2024-02-29T00:00:00Z", "2024-02-29T23:59:59.999Z"],
+    ["2024-02-29 12:30+02:00", "2024-02-29T12:30:00+02:00", "2024-02-29T12:30:59.999+02:00"],
+    ["9999-12-31 23:59:59 UTC", "9999-12-31T23:59:59Z", "9999-12-31T23:59:59.999Z"],
+    ["2024-02-29T12:30:01.25Z", "2024-02-29T12:30:01.25Z", "2024-02-29T12:30:01.25Z"],
+  ])
+    assert.deepEqual(parsePeriod(typed), { first, last, isDay: typed.length === 10 });
+  for (const typed of [
+    "",
+    "2025-02-29",
+    "2025-04-31",
+    "2025-13-01",
+    "2025-01-01 24:00",
+    "2025-01-01 12:60",
+    "2025-01-01+25:00",
+  ])
+    assert.equal(parsePeriod(typed), undefined, typed);
+});
+
+test("a list is searched without regard to case and accents", () => {
+  assert.ok(
+    containsFolded("καφεστιατόριο", "ΚΑΦΕΣ") && containsFolded("ΚΑΦΕΣ", "καφές") && containsFolded("Straße", "SS"),
+  );
+  assert.ok(!containsFolded("καφές", "τσάι"));
+});
+
+test("a message gets the names of its entities, except within strings", () => {
+  const message = 'entity 7 has "entity 7" and 13194139534312, not [8 :a 7] or [7 7]; entity 17588270451976';
+  assert.deepEqual(mentionedIds(message), ["7", "13194139534312", "8"]);
+  assert.equal(
+    withNames(message, new Map(Object.entries({ 7: "Ann", 13194139534312: "Bob" }))),
+    'entity “Ann” has "entity 7" and “Bob”, not [8 :a 7] or [7 7]; entity (new)',
+  );
 });
 
 test("the excerpts of two long strings differ, wherever the strings do", () => {
