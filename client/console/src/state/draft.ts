@@ -1,4 +1,4 @@
-import { useState } from "react";
+import { useEffect, useEffectEvent, useState } from "react";
 import { hasEditMark, useEditMark, useOwnStore } from "./owner.ts";
 
 interface Draft {
@@ -24,6 +24,9 @@ export function useDraft(name: string, linked: string | undefined): [text: strin
   const [draft, setDraft] = useState(resume);
   if (draft.linked !== linked) setDraft(resume());
   useEditMark(name, linked !== undefined && draft.text !== linked);
+  // Once the address has the edited text, Back leads to the text before that edit.
+  const adopt = useEffectEvent((text: string) => store.read()?.text === text && store.write({ linked: text, text }));
+  useEffect(() => void (linked !== undefined && adopt(linked)), [linked]);
   const change = (text: string) => {
     store.write({ linked, text });
     setDraft({ linked, text });
