@@ -152,6 +152,19 @@ test("the next user of a tab gets no draft, form, address or unconfirmed transac
   assert.equal(await editor(page, "Transaction").textContent(), '[{:note/text "another secret"}]');
 });
 
+test("a transaction in flight is not retried with the credential of the next user", async () => {
+  await server.create("flight", NOTES);
+  const page = await openAs("ann");
+  await visit(page, "transact", { db: "flight", data: '[{:note/text "of Ann"}]' });
+  const held = new Promise((resolve) => page.route("**/transact?*", resolve, { times: 1 }));
+  await button(page, "Commit").click();
+  const route = await held;
+  provider.rotate();
+  await signInAs(page, "bob");
+  const [retry] = await Promise.all([page.waitForResponse("**/transact?*"), route.abort()]);
+  assert.deepEqual([retry.status(), (await server.api("databases/flight")).t], [401, 1]);
+});
+
 test("with full storage, input lasts until a reload, and the console claims to have saved nothing", async () => {
   const db = "full";
   await server.create(db, NOTES);

@@ -79,9 +79,11 @@ export const requestBlob = (path: string, options: RequestOptions): Promise<Blob
 async function withRetries<T>(path: string, options: RequestOptions, read: (response: Response) => Promise<T>) {
   // A repeated deletion could hit a successor of the same name. Transactions have an idempotency key.
   const pauses = options.method === "DELETE" ? [] : [...RETRY_PAUSES_MS];
+  // Another principal can sign in between two attempts.
+  const { credential } = session();
   for (;;) {
     try {
-      return await read(await send(path, options));
+      return await read(await send(path, credential, options));
     } catch (error) {
       options.signal?.throwIfAborted();
       const problem = error instanceof Problem ? error : unreachable(0);
@@ -96,8 +98,8 @@ async function withRetries<T>(path: string, options: RequestOptions, read: (resp
   }
 }
 
-async function send(path: string, { method, body, headers, signal }: RequestOptions): Promise<Response> {
-  const { credential } = session();
+async function send(path: string, credential: string, options: RequestOptions): Promise<Response> {
+  const { method, body, headers, signal } = options;
   const isEdn = typeof body === "string";
   const response = await fetch(apiUrl(path), {
     method: method ?? (body ? "POST" : "GET"),
