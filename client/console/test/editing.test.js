@@ -121,9 +121,9 @@ test("a reference is chosen by its name, and never by digits that identify nothi
   assert.equal(await field.inputValue(), "Red");
   for (const [text, error] of [
     [String(redwood).slice(-7), "Choose an entity from the list."],
-    ["10", "No entity has this name or id."],
+    ["10", "No entity with this name or id was found."],
     ["blue", "Several entities have this name."],
-    ['"] [?x', "No entity has this name or id."],
+    ['"] [?x', "No entity with this name or id was found."],
   ]) {
     await submit(text);
     await page.getByText(error).waitFor();

@@ -4,7 +4,7 @@ import { Reader } from "../api/reader.ts";
 import { sentence } from "../model/format.ts";
 import type { Attribute } from "../model/schema.ts";
 import { findTargets, MAX_TARGETS, type Target } from "../model/targets.ts";
-import { useDatabase } from "../state/database.ts";
+import { useDatabase, useHasPolicy } from "../state/database.ts";
 import { useDebounced, useLoad } from "../state/load.ts";
 import type { FieldProps } from "./ValueField.tsx";
 
@@ -81,6 +81,7 @@ export function ReferenceField({ attribute, label, entry, isRequired, isInvalid,
 /** The matches of the current input. Those of an earlier input are never returned, so they cannot be chosen. */
 function useTargets(attribute: Attribute, text: string | undefined): { targets: Target[]; note?: string } {
   const { snapshot, schema } = useDatabase();
+  const none = useHasPolicy() ? "No visible entity matches." : "No entity matches.";
   const settled = useDebounced(text, DELAY_MS);
   const { data, error, isLoading } = useLoad(JSON.stringify([attribute.ident, settled]), async (signal) =>
     settled === undefined ? [] : findTargets(new Reader(snapshot, signal), schema, attribute, settled),
@@ -88,6 +89,6 @@ function useTargets(attribute: Attribute, text: string | undefined): { targets: 
   if (text === undefined) return { targets: [] };
   if (error) return { targets: [], note: sentence(error.message) };
   if (isLoading || settled !== text || !data) return { targets: [], note: "Searching…" };
-  if (data.length === 0) return { targets: [], note: "No entity matches." };
+  if (data.length === 0) return { targets: [], note: none };
   return { targets: data, note: data.length === MAX_TARGETS ? "Type more to narrow the list." : undefined };
 }

@@ -47,7 +47,7 @@ export async function resolveEntry(reader: Reader, schema: Schema, attribute: At
   const [exact, another] = matches.filter(({ isExact }) => isExact);
   if (exact && !another) return exact.id;
   if (another) throw new Error("Several entities have this name. Choose one from the list.");
-  throw new Error(matches.length > 0 ? "Choose an entity from the list." : "No entity has this name or id.");
+  throw new Error(matches.length > 0 ? "Choose an entity from the list." : "No entity with this name or id was found.");
 }
 
 /** The best matches first. */

@@ -33,7 +33,7 @@ export function EntityFinder() {
 
 async function findEntity(reader: Reader, text: string): Promise<Id> {
   const [id, ...others] = isShortId(text) ? await expandShortId(reader, text) : await resolve(reader, text);
-  if (id === undefined) throw new Error("no such entity is visible at this time");
+  if (id === undefined) throw new Error("no such entity was found at this time");
   if (others.length > 0)
     throw new Error(`several ids end with these digits: ${[id, ...others].slice(0, 3).join(", ")}`);
   return id;
