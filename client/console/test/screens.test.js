@@ -279,7 +279,7 @@ test("a time selects the last transaction until then, and a diff has only net ch
   const changes = await column(page, "Changes", 2);
   assert.ok(changes.includes("removed 24.50added 2.75") && !changes.some((change) => change.includes("26.50")));
   await page.getByTitle("Go to a time").click();
-  await page.getByRole("dialog").getByRole("textbox").fill("2025-01-07");
+  await page.getByRole("dialog").getByRole("textbox").fill("2025-01-06");
   await button(page, "Go").click();
   await link(page, "Schema").click();
   await page.waitForURL(/schema.*t=1$/);
