@@ -45,6 +45,10 @@ export async function startServer(...flags) {
 
 export const range = (count, of) => Array.from({ length: count }, (_, at) => of(at));
 
+/** Clauses on ?a that run for many minutes, without reaching the memory limit of a query. */
+export const SLOW_CLAUSES = `[(range 100000) [?a ...]]
+  [(q [:find (count-distinct ?s) . :in ?a :where [(range 100000) [?b ...]] [(+ ?a ?b) ?s]] ?a) ?n] [(< ?n 0)]`;
+
 export const attribute = (ident, type, more = "") =>
   `{:db/ident :${ident} :db/valueType :db.type/${type} :db/cardinality :db.cardinality/${more.includes("many") ? "many" : "one"} ${more.replace("many", "")}}`;
 

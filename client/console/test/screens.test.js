@@ -15,6 +15,7 @@ import {
   open,
   settled,
   shopViews,
+  SLOW_CLAUSES,
   startServer,
   visit,
 } from "./browser.js";
@@ -456,8 +457,7 @@ test("an excision and a deletion need the name of the database", async () => {
 });
 
 test("a query can be cancelled from its editor and from the activity screen", async () => {
-  const q =
-    "[:find (count ?c) :with ?a ?b :where [(range 3000) [?a ...]] [(range 3000) [?b ...]] [(range 3000) [?c ...]] [(+ ?a ?b ?c) ?s] [(< ?s 0)]]";
+  const q = `[:find ?a :where ${SLOW_CLAUSES}]`;
   const running = async () =>
     (await server.api("queries")).servers.flatMap(({ queries }) => queries).filter(({ text }) => text === q).length;
   const page = await open(server);

@@ -12,6 +12,7 @@ import {
   link,
   open,
   range,
+  SLOW_CLAUSES,
   startServer,
   visit,
 } from "./browser.js";
@@ -74,14 +75,14 @@ test("an option runs the edited query, and the rows of an earlier one cannot be 
 test("a watched query that is cancelled does not run again, whoever cancels it", async () => {
   const db = "watched";
   await server.create(db, NOTES);
-  const q = `[:find (count ?c) :with ?a ?b :where [_ :note/rank ?r] [(+ ?r 3000) ?n]
-    [(range ?n) [?a ...]] [(range ?n) [?b ...]] [(range ?n) [?c ...]] [(+ ?a ?b ?c) ?s] [(< ?s 0)]]`;
+  // It is fast until there is a note.
+  const q = `[:find ?a :where [_ :note/rank ?rank] ${SLOW_CLAUSES.replace("[(range 100000)", "[(range ?rank 100000)")}]`;
   const page = await open({
     url: server.url,
     key: await server.createKey("watcher", "--role", "reader", "--database", db),
   });
   let runs = 0;
-  page.on("request", (request) => (runs += Number(request.postData()?.includes("(range ?n)") ?? false)));
+  page.on("request", (request) => (runs += Number(request.postData()?.includes("(range ?rank") ?? false)));
   await visit(page, "query", { db, q, watch: "true" });
   await server.transact(db, "[{:note/rank 0}]");
   await button(page, "Cancel").click();
@@ -89,7 +90,7 @@ test("a watched query that is cancelled does not run again, whoever cancels it",
   await transactAndPoll(page, db);
   assert.equal(runs, 2);
 
-  await eventually(async () => JSON.stringify(await server.api("queries")).includes("(range ?n)"), false);
+  await eventually(async () => JSON.stringify(await server.api("queries")).includes("(range ?rank"), false);
   const admin = await open(server);
   await visit(admin, "activity");
   await button(page, "Run").click();
