@@ -2,7 +2,7 @@
 import type { Labels } from "./labels.ts";
 import { type Id, isProvisional } from "./value.ts";
 
-/** A string, which is left as it is, or else an id: after "entity", in a datom, or with the length of a generated one. */
+/** A string, which is skipped, or an id: after "entity", in a datom, or with the length of a generated one. */
 const MENTION = /"(?:[^"\\]|\\.)*"|((?<=\bentity )\d{1,18}\b|(?<=\[)\d{1,18}(?= :)|(?<![\d.-])\b\d{13,18}\b)/g;
 
 /** The ids of stored entities. */

@@ -30,7 +30,7 @@ export function useOwnStore<T>(name: string): OwnStore<T> {
   };
 }
 
-/** Whether the current principal may see the address. One that another principal has visited leads to the start page. */
+/** Whether the principal may see the address. One that another principal has visited leads to the start page. */
 export function useOwnsAddress(): boolean {
   const [route, { principal }] = [useRoute(), useCaller()];
   const isOwner = route.screen === "" || (currentEntry().principal ?? principal) === principal;

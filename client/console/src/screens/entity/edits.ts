@@ -1,4 +1,4 @@
-// The transactions behind Delete, Revert and Restore. They only open the transact screen, which commits nothing unasked.
+// The transactions behind Delete, Revert and Restore. They only open the transact screen, which previews them.
 import { Reader, type Snapshot } from "../../api/reader.ts";
 import type { Attribute } from "../../model/schema.ts";
 import { type Id, idValue, keyword, toEdn, type Value } from "../../model/value.ts";

@@ -13,7 +13,7 @@ interface Props {
   onCreate: (row: Row) => void;
 }
 
-/** A component has one owner, so a form creates one instead of choosing it. It asks for the table if that is unknown. */
+/** A component has one owner, so a form creates it instead of choosing one. The user picks its table if unknown. */
 export function NewComponent({ attribute, label, onCreate }: Props) {
   const { latest, schema } = useDatabase();
   const { data, error } = useLoad(attribute.ident, (signal) =>

@@ -62,7 +62,7 @@ export function RowDialog({ form, setForm, recordPreview, currentField }: Props)
   );
 }
 
-/** Reports a rejection while the form is still open. Clearing all values of a row deletes it, with the references to it. */
+/** Reports a rejection while the form is still open. Clearing a row deletes it, with the references to it. */
 async function checkedText(latest: Snapshot, schema: Schema, e: Id | undefined, forms: string[]): Promise<string> {
   const load = (forms: string[]) => loadPreview(latest, schema, transactionText(forms));
   const edit = await load(forms);

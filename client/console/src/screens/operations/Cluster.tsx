@@ -72,7 +72,7 @@ function Outage({ cause }: { cause?: string }) {
   );
 }
 
-/** Why nothing can be committed. A transactor that is cut off from the others can still report itself as the leader. */
+/** Why nothing can be committed. A transactor that is cut off can still report itself as the leader. */
 function outageOf({ leader, transactors }: Status): string | undefined {
   if (transactors.length === 0) return undefined;
   const voters = transactors.filter(({ role }) => role !== "learner");
