@@ -262,9 +262,9 @@ test("a deleted entity offers Revert and no Restore, also in the past", async ()
   assert.equal(await page.getByText("was deleted").count(), 0);
 });
 
-test("under a policy, a new row is committed, and does not overwrite a visible one", async () => {
+test("under a policy, a new row does not overwrite a visible one, and a value can be cleared", async () => {
   const db = "tenant";
-  const { pull } = await openAnn(db);
+  const { find, pull } = await openAnn(db);
   await server.transact(db, '[{:db/ident :in/graz? :db/fn {:params [?e] :where [[?e :member/city "Graz"]]}}]');
   const key = await server.createKey("graz", "--role", "writer", "--database", db, "--read-policy", "(in/graz? ?e)");
   const page = await open({ url: server.url, key });
@@ -278,4 +278,11 @@ test("under a policy, a new row is committed, and does not overwrite a visible o
   await eventually(async () => (await cells(page, "Changes")).length, 3);
   await commit(page);
   assert.deepEqual(await pull(3, ":member/name"), { "member/name": "Cy" });
+
+  await visit(page, "entity", { db, e: await find(":member/id 3") });
+  await button(page, "Edit :member/name").click();
+  await fill(page, { name: "" });
+  await preview(page);
+  await commit(page);
+  assert.deepEqual(await pull(3, ":member/id :member/name"), { "member/id": 3 });
 });
