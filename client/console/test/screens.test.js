@@ -15,6 +15,7 @@ import {
   open,
   settled,
   shopViews,
+  SLOW_CLAUSES,
   startServer,
   visit,
 } from "./browser.js";
@@ -254,7 +255,7 @@ test("a table has the entities with any of its attributes, and filters, sorts an
     [{ search: '"( +' }, 0],
     [{ filter: "note/text contains TE 11" }, 6],
     [{ filter: ["note/text unset", "note/rank unset"] }, 20],
-    [{ filter: ["note/tags = :x", "note/text != Note 3"] }, 19],
+    [{ filter: ["note/tags = :x", "note/text != Note 3"] }, 39],
     [{ filter: 'note/text = "] [?x' }, 0],
   ]) {
     await visit(page, "data", { db: "table", ...parameters });
@@ -279,7 +280,7 @@ test("a time selects the last transaction until then, and a diff has only net ch
   const changes = await column(page, "Changes", 2);
   assert.ok(changes.includes("removed 24.50added 2.75") && !changes.some((change) => change.includes("26.50")));
   await page.getByTitle("Go to a time").click();
-  await page.getByRole("dialog").getByRole("textbox").fill("2025-01-07");
+  await page.getByRole("dialog").getByRole("textbox").fill("2025-01-06");
   await button(page, "Go").click();
   await link(page, "Schema").click();
   await page.waitForURL(/schema.*t=1$/);
@@ -456,8 +457,7 @@ test("an excision and a deletion need the name of the database", async () => {
 });
 
 test("a query can be cancelled from its editor and from the activity screen", async () => {
-  const q =
-    "[:find (count ?c) :with ?a ?b :where [(range 3000) [?a ...]] [(range 3000) [?b ...]] [(range 3000) [?c ...]] [(+ ?a ?b ?c) ?s] [(< ?s 0)]]";
+  const q = `[:find ?a :where ${SLOW_CLAUSES}]`;
   const running = async () =>
     (await server.api("queries")).servers.flatMap(({ queries }) => queries).filter(({ text }) => text === q).length;
   const page = await open(server);

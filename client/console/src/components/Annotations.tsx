@@ -1,17 +1,18 @@
-import { formatSecond } from "../model/format.ts";
+import { formatInstant } from "../model/format.ts";
 import type { Transaction } from "../model/transactions.ts";
 import { plain } from "../model/value.ts";
-import { useDatabase } from "../state/database.ts";
+import { useDatabase, useHasPolicy } from "../state/database.ts";
 import { AttributeName } from "./Changes.tsx";
 import { ValueView } from "./Value.tsx";
 
 const MAX_SUMMARY_LENGTH = 200;
 
+/** It has the milliseconds, so that entering it as a time selects this transaction. */
 export function CommitTime({ transaction: { instant } }: { transaction: Transaction }) {
   return (
     instant && (
       <time className="instant" dateTime={instant}>
-        {formatSecond(instant)}
+        {formatInstant(instant)}
       </time>
     )
   );
@@ -32,13 +33,7 @@ export function Annotations({ transaction }: { transaction: Transaction }) {
         <CommitTime transaction={transaction} />
       </dd>
       <dt>Principal</dt>
-      <dd>
-        {transaction.principal ?? (
-          <span className="muted" title="A database records it once it has the attribute :annals/principal">
-            Not recorded
-          </span>
-        )}
-      </dd>
+      <dd>{transaction.principal ?? <NoPrincipal />}</dd>
       {transaction.annotations.flatMap(([ident, value]) => [
         <dt key={`name ${ident}`}>
           <AttributeName ident={ident} />
@@ -48,5 +43,17 @@ export function Annotations({ transaction }: { transaction: Transaction }) {
         </dd>,
       ])}
     </dl>
+  );
+}
+
+function NoPrincipal() {
+  const [{ schema }, hasPolicy] = [useDatabase(), useHasPolicy()];
+  if (hasPolicy && schema.byIdent.has("annals/principal")) {
+    return <span className="muted">None is visible. A policy may hide it from you.</span>;
+  }
+  return (
+    <span className="muted" title="A database records it once it has the attribute :annals/principal">
+      Not recorded
+    </span>
   );
 }

@@ -13,8 +13,6 @@ export function formatMicroseconds(us: number): string {
 /** An RFC 3339 time in a form that is easier to read, and that a field accepts. */
 export const formatInstant = (instant: string): string => instant.replace("T", " ").replace(/(\.000)?Z$/, " UTC");
 
-export const formatSecond = (instant: string): string => formatInstant(instant).replace(/\.\d+/, "");
-
 /** Server messages start in lower case and have no full stop. */
 export const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
@@ -22,3 +20,13 @@ export const shellWord = (text: string): string => `'${text.replaceAll("'", `'\\
 
 export const clip = (text: string, length: number): string =>
   text.length > length ? `${text.slice(0, length - 1)}…` : text;
+
+/** Whether a text contains another, ignoring case and accents. In a query, `sort-key` does the folding. */
+export const containsFolded = (text: string, part: string): boolean => fold(text).includes(fold(part));
+
+// Unlike lower case, upper case does not depend on the position of a letter in its word.
+const fold = (text: string): string =>
+  text
+    .normalize("NFKD")
+    .replace(/[\u0300-\u036f]/g, "")
+    .toUpperCase();

@@ -1,13 +1,13 @@
 // Converts between values and what a person types into a field of a known type.
 import { isSingleForm } from "./edn.ts";
 import { formatInstant } from "./format.ts";
+import { parsePeriod } from "./time.ts";
 import { plain, toEdn, typeOf, type Value } from "./value.ts";
 
 export type Parsed = { edn: string; error?: undefined } | { error: string; edn?: undefined };
 
 const INTEGER = /^-?\d+$/;
 const DECIMAL = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
-const INSTANT = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,3})?)?)?(?:Z| UTC|([+-]\d\d:\d\d))?$/;
 const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const NAME = /^[^\s,;"\\()[\]{}]+$/;
 
@@ -33,8 +33,11 @@ export function parseInput(type: string | undefined, typed: string): Parsed {
     case "string":
       return { edn: toEdn(typed) };
     case "long":
+      if (INTEGER.test(text) && BigInt.asIntN(64, BigInt(text)) !== BigInt(text))
+        return { error: "This number is out of range." };
+      return when(INTEGER.test(text), digits, "a whole number, such as 42");
     case "bigint":
-      return when(INTEGER.test(text), digits + (type === "bigint" ? "N" : ""), "a whole number, such as 42");
+      return when(INTEGER.test(text), `${digits}N`, "a whole number, such as 42");
     case "bigdec":
       return when(DECIMAL.test(text), `${digits}M`, "a number, such as 12.50");
     case "double":
@@ -44,8 +47,8 @@ export function parseInput(type: string | undefined, typed: string): Parsed {
     case "boolean":
       return when(text === "true" || text === "false", text, "true or false");
     case "instant": {
-      const [, date, time = "00:00", seconds = ":00", zone = "Z"] = INSTANT.exec(text) ?? [];
-      return when(date !== undefined, `#inst "${date}T${time}${seconds}${zone}"`, "a time such as 2025-01-31 12:00");
+      const period = parsePeriod(text);
+      return when(period !== undefined, `#inst "${period?.first}"`, "a time that exists, such as 2025-01-31 12:00");
     }
     case "uuid":
       return when(UUID.test(text), `#uuid "${text}"`, "a UUID");

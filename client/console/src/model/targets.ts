@@ -8,6 +8,7 @@ import { loadTargets } from "./relations.ts";
 import type { Attribute, Schema } from "./schema.ts";
 import { searchClause } from "./search.ts";
 import { isOpaque, isSecret } from "./secrets.ts";
+import { expandShortId } from "./shortId.ts";
 import { field, type Id, idOf, idValue, isNumeric, plain, toEdn, type Value } from "./value.ts";
 
 export interface Target {
@@ -46,7 +47,7 @@ export async function resolveEntry(reader: Reader, schema: Schema, attribute: At
   const [exact, another] = matches.filter(({ isExact }) => isExact);
   if (exact && !another) return exact.id;
   if (another) throw new Error("Several entities have this name. Choose one from the list.");
-  throw new Error(matches.length > 0 ? "Choose an entity from the list." : "No entity has this name or id.");
+  throw new Error(matches.length > 0 ? "Choose an entity from the list." : "No entity with this name or id was found.");
 }
 
 /** The best matches first. */
@@ -72,7 +73,7 @@ export async function findTargets(reader: Reader, schema: Schema, attribute: Att
 }
 
 /** The namespace that a checked reference declares, or those that some of its values have, or else a guess. */
-async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attribute): Promise<string[]> {
+export async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attribute): Promise<string[]> {
   const known = await loadTargets(reader, schema, [attribute]);
   if (known.length > 0) return known.map(({ target }) => target);
   return schema.namespaces.has(attribute.name) ? [attribute.name] : [attribute.name, ...schema.namespaces.keys()];
@@ -80,10 +81,7 @@ async function targetNamespaces(reader: Reader, schema: Schema, attribute: Attri
 
 async function findMatches(reader: Reader, schema: Schema, namespaces: string[], text: string): Promise<Match[]> {
   if (!text) return (await findFirst(reader, schema, namespaces)).map((id) => ({ id, isExact: false }));
-  const groups = await Promise.all([
-    findIdentified(reader, schema, namespaces, text),
-    findNamed(reader, schema, namespaces, text),
-  ]);
+  const groups = await Promise.all([findIdentified(reader, schema, text), findNamed(reader, schema, namespaces, text)]);
   const matches = groups.flat().sort((x, y) => Number(y.isExact) - Number(x.isExact));
   return matches.filter(({ id }, at) => matches.findIndex((match) => match.id === id) === at).slice(0, MAX_TARGETS);
 }
@@ -95,13 +93,11 @@ async function findFirst(reader: Reader, schema: Schema, namespaces: string[]): 
 }
 
 /** An existing entity with this id, ident or lookup ref, or with an id that tables shorten to these digits. */
-async function findIdentified(reader: Reader, schema: Schema, namespaces: string[], text: string): Promise<Match[]> {
+async function findIdentified(reader: Reader, schema: Schema, text: string): Promise<Match[]> {
   const id = /^[\d:[]/.test(text) ? await resolveIdentifier(reader, text) : undefined;
-  const digits = /^…?(\d{7})$/.exec(text)?.[1];
-  const [sibling] = digits ? await findFirst(reader, schema, namespaces) : [];
   // A small number is more likely a key than the id of a built-in entity.
   const isBuiltIn = id === text && (await loadLabels(reader, schema, [id])).get(id)?.match(/^:(db|annals)[./]/);
-  const candidates = [isBuiltIn ? [] : (id ?? []), sibling ? sibling.slice(0, -7) + digits : []].flat();
+  const candidates = [isBuiltIn ? [] : (id ?? []), await expandShortId(reader, text)].flat();
   if (candidates.length === 0) return [];
   const query = "[:find [?e ...] :in $ [?e ...] :where [?e _]]";
   const existing = (await reader.query<Value[]>(query, [candidates.map(idValue)])).map(idOf);
@@ -130,11 +126,10 @@ async function findNamed(reader: Reader, schema: Schema, namespaces: string[], t
     `${enumeration(namespaces)} [(name ?ident) ?name]`,
     `${enumeration(namespaces)} [(str ?ident) ?name]`,
   ];
-  const query = `[:find ?e (min ?excess) :in $ ?text :where
+  const query = `[:find ?e (min ?excess) :with ?name :in $ ?text :where
     (or-join [?e ?name] ${branches.map((clauses) => `(and ${clauses})`).join(" ")})
-    [(clojure.string/lower-case ?name) ?lower] [(clojure.string/lower-case ?text) ?part]
-    [(clojure.string/includes? ?lower ?part)]
-    [(count ?lower) ?length] [(count ?part) ?typed] [(- ?length ?typed) ?excess]
+    [(sort-key ?name) ?folded] [(sort-key ?text) ?part] [(clojure.string/includes? ?folded ?part)]
+    [(count ?folded) ?length] [(count ?part) ?typed] [(- ?length ?typed) ?excess]
     :order-by (min ?excess) ?e :limit ${MAX_TARGETS}]`;
   const rows = await reader.query<[Value, number][]>(query, [text]);
   return rows.map(([e, excess]) => ({ id: idOf(e), isExact: excess === 0 }));
@@ -155,8 +150,7 @@ function nameClauses(schema: Schema, attribute: Attribute, text: string): string
   if (isNumeric(type)) {
     const { edn } = parseInput(type, text.startsWith(`${namespace} `) ? text.slice(namespace.length) : text);
     if (edn === undefined || !/^-?\d+[NM]?$/.test(edn)) return [];
-    const isOutOfRange = type === "long" && BigInt.asIntN(64, BigInt(edn)) !== BigInt(edn);
-    return isOutOfRange ? [] : [`[?e :${ident} ${edn}] [(ground ${toEdn(text)}) ?name]`];
+    return [`[?e :${ident} ${edn}] [(ground ${toEdn(text)}) ?name]`];
   }
   const own = `[?e :${ident} ?value] [(str ?value) ?name]`;
   const first = schema.byIdent.get(firstNameOf(attribute) ?? "");

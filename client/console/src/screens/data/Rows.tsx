@@ -1,5 +1,5 @@
 import { Icon } from "../../components/Icon.tsx";
-import { Empty } from "../../components/States.tsx";
+import { Absent, Empty } from "../../components/States.tsx";
 import { Pager, rangeText, Table, type TableColumn } from "../../components/Table.tsx";
 import { EntityLink, LabelsContext, ValueList, ValueView } from "../../components/Value.tsx";
 import { formatCount } from "../../model/format.ts";
@@ -15,7 +15,7 @@ const NO_LABELS: Labels = new Map();
 
 export function Rows({ view, rows, labels }: { view: TableView; rows: Value[]; labels: Labels }) {
   const route = useRoute();
-  const { offset, sort } = view;
+  const { offset } = view;
   const page = rows.slice(0, PAGE_ROWS);
   const pageAt = (offset: number) => () => navigate(route.with({ offset: offset > 0 ? offset : undefined }));
   const entity: TableColumn<Value> = {
@@ -41,13 +41,12 @@ export function Rows({ view, rows, labels }: { view: TableView; rows: Value[]; l
         onPrevious={offset > 0 ? pageAt(offset - PAGE_ROWS) : undefined}
         onNext={rows.length > PAGE_ROWS ? pageAt(offset + PAGE_ROWS) : undefined}
       >
-        {page.length > 0 ? `Rows ${rangeText(offset, page.length)}` : "No rows"}
+        {page.length > 0 && `Rows ${rangeText(offset, page.length)}`}
         {rows.length > PAGE_ROWS ? (
           <RowCount view={view} />
         ) : (
           page.length > 0 && ` of ${formatCount(offset + page.length)}`
         )}
-        {sort && `. Sorting omits entities without :${sort.attribute.ident}.`}
       </Pager>
     </LabelsContext>
   );
@@ -99,8 +98,16 @@ function ColumnPager({ view: { visible, columns, firstColumn: first } }: { view:
   );
 }
 
-function NoRows({ view: { filters, search } }: { view: TableView }) {
-  const { snapshot } = useDatabase();
-  if (filters.length > 0 || search) return <Empty icon="search" title="No row matches" />;
-  return <Empty icon="table" title={snapshot.isLive ? "There are no rows" : `There were no rows at t ${snapshot.t}`} />;
+function NoRows({ view: { filters, search, offset } }: { view: TableView }) {
+  const [route, { snapshot }] = [useRoute(), useDatabase()];
+  if (offset > 0) {
+    return (
+      <Empty icon="table" title="This page is after the last row">
+        <a href={route.with({ offset: undefined })}>Go to the first page</a>
+      </Empty>
+    );
+  }
+  if (filters.length > 0 || search) return <Absent things="matches" icon="search" title="No row matches" />;
+  const title = snapshot.isLive ? "There are no rows" : `There were no rows at t ${snapshot.t}`;
+  return <Absent things="rows" icon="table" title={title} />;
 }

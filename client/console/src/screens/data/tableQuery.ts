@@ -1,24 +1,18 @@
 // The Datalog behind a table. Its rows are the entities that have any attribute of a namespace.
 import type { Reader } from "../../api/reader.ts";
-import { parseInput } from "../../model/input.ts";
 import { labelAttributes } from "../../model/labels.ts";
 import { loadTargets, type Relation } from "../../model/relations.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { rowSearchClauses } from "../../model/search.ts";
-import { toEdn } from "../../model/value.ts";
 import type { Route } from "../../state/route.ts";
+import { type Filter, filterClauses, isNegation, operatorsOf } from "./filter.ts";
+import { sortClause } from "./sorting.ts";
 
 export const PAGE_ROWS = 50;
 /** More columns are shown on request. */
 export const MAX_COLUMNS = 24;
 /** One more than a cell shows. */
 const MAX_VALUES = 4;
-
-export interface Filter {
-  attribute: Attribute;
-  operator: string;
-  text: string;
-}
 
 export interface TableView {
   namespace: string;
@@ -31,41 +25,12 @@ export interface TableView {
   filters: Filter[];
   /** As typed, because a final space ends the last word. Empty if it is blank. */
   search: string;
-  /** The references whose names are searched too. `withRelations` loads them. */
+  /** The references whose names are searched or sorted by. `withRelations` loads them. */
   relations: Relation[];
   schema: Schema;
   sort?: { attribute: Attribute; isDescending: boolean };
   offset: number;
 }
-
-const EXISTENCE = ["set", "unset"];
-export const OPERATOR_NAMES = new Map(
-  Object.entries({
-    "=": "is",
-    "!=": "is not",
-    contains: "contains",
-    "<": "<",
-    "<=": "≤",
-    ">": ">",
-    ">=": "≥",
-    set: "is set",
-    unset: "is not set",
-  }),
-);
-
-export function operatorsOf({ type }: Attribute): string[] {
-  const order = type === "ref" || type === "boolean" || type === "bytes" ? [] : ["<", "<=", ">", ">="];
-  return ["=", "!=", ...(type === "string" ? ["contains"] : []), ...order, ...EXISTENCE];
-}
-
-export const takesValue = (operator: string): boolean => !EXISTENCE.includes(operator);
-
-export const filterParameter = ({ attribute, operator, text }: Filter): string =>
-  `${attribute.ident} ${operator} ${text}`;
-
-const isText = ({ type }: Attribute): boolean => type === "string" || type === undefined;
-
-export const isSearchable = (attribute: Attribute): boolean => isText(attribute) || attribute.type === "ref";
 
 /** A filter that cannot be applied is an error, because ignoring it would show rows that it excludes. */
 export function viewOf(route: Route, namespace: string, hidden: string[], schema: Schema): TableView {
@@ -98,20 +63,21 @@ export function viewOf(route: Route, namespace: string, hidden: string[], schema
 }
 
 export async function withRelations(reader: Reader, view: TableView): Promise<TableView> {
-  return view.search ? { ...view, relations: await loadTargets(reader, view.schema, view.attributes) } : view;
+  const { schema, attributes, search, sort } = view;
+  return { ...view, relations: await loadTargets(reader, schema, search ? attributes : sort ? [sort.attribute] : []) };
 }
 
 /** Returns one row more than a page, to show whether another follows. */
 export function pageQuery(view: TableView): string {
   const pattern = [":db/id", ...view.columns.map((attribute) => pulled(attribute, MAX_VALUES, "[:db/id]"))];
-  const where = firstRows(view, view.offset + PAGE_ROWS + 1, view.attributes);
+  const where = view.sort ? allRows(view) : firstRows(view, view.offset + PAGE_ROWS + 1, view.attributes);
   return query(view, pattern, where, `:offset ${view.offset} :limit ${PAGE_ROWS + 1}`);
 }
 
 /** All rows, attributes and values, as a person would ask for them. `target` is the pattern of a reference. */
 export function wholeQuery(view: TableView, target?: string): string {
   // Without a pattern of its own, a component would be pulled whole.
-  const targetOf = ({ traits }: Attribute) => target ?? (traits.includes("component") ? "[:db/id]" : undefined);
+  const targetOf = ({ isComponent }: Attribute) => target ?? (isComponent ? "[:db/id]" : undefined);
   const pattern = view.attributes.map((attribute) => pulled(attribute, "nil", targetOf(attribute)));
   return query(view, pattern, allRows(view), "");
 }
@@ -143,51 +109,25 @@ function pulled({ ident, isMany, type }: Attribute, limit: number | "nil", targe
   return type === "ref" && target ? `{${limited} ${target}}` : limited;
 }
 
-function query({ sort }: TableView, pattern: string[], where: string[], window: string): string {
+function query({ schema, relations, sort }: TableView, pattern: string[], rows: string[], window: string): string {
+  const where = sort ? [...rows, sortClause(schema, sort.attribute, relations)] : rows;
   const lines = [
     `:find ?e (pull ?e [${pattern.join(" ")}])`,
     sort && ":with ?sort",
     `:where ${where.join("\n        ")}`,
-    `:order-by ${sort ? `?sort ${sort.isDescending ? ":desc " : ""}` : ""}?e`,
+    `:order-by ${sort ? `?sort ${sort.isDescending ? ":desc " : ""}:nil-last ` : ""}?e`,
     window,
   ];
   return `[${lines.filter(Boolean).join("\n ")}]`;
 }
 
 function conditions(view: TableView): { required: string[]; excluded: string[] } {
-  const { schema, attributes, relations, filters, search, sort } = view;
-  const required = filters.flatMap(clauses);
-  if (search) required.push(...rowSearchClauses(schema, attributes.filter(isText), relations, search));
-  if (sort) required.push(`[?e :${sort.attribute.ident} ?sort]`);
-  const unset = filters.filter(({ operator }) => operator === "unset");
-  return { required, excluded: unset.map(({ attribute }) => `(not [?e :${attribute.ident}])`) };
-}
-
-function clauses(filter: Filter, at: number): string[] {
-  const { operator, text, attribute } = filter;
-  const { ident, type } = attribute;
-  if (!takesValue(operator)) return operator === "set" ? [`[?e :${ident}]`] : [];
-  const { edn, error } = parseInput(type, text);
-  if (edn === undefined) throw new Error(`the filter on :${ident} has an invalid value. ${error}`);
-  // A literal is a double, which never equals a float.
-  const given = type === "float" ? `?given${at + 1}` : edn;
-  return [...(given === edn ? [] : [`[(float ${edn}) ${given}]`]), ...comparison(filter, given, at)];
-}
-
-function comparison({ attribute: { ident, type }, operator, text }: Filter, edn: string, at: number): string[] {
-  const value = `?value${at + 1}`;
-  const bound = `[?e :${ident} ${value}]`;
-  // A pattern cannot look bytes up by value.
-  if (type === "bytes") return [bound, `[(${operator} ${value} ${edn})]`];
-  if (operator === "=") return [`[?e :${ident} ${edn}]`];
-  if (operator === "!=") return [`[?e :${ident}]`, `(not [?e :${ident} ${edn}])`];
-  if (operator !== "contains") return [bound, `[(${operator} ${value} ${edn})]`];
-  const lower = `?lower${at + 1}`;
-  return [
-    bound,
-    `[(clojure.string/lower-case ${value}) ${lower}]`,
-    `[(clojure.string/includes? ${lower} ${toEdn(text.toLowerCase())})]`,
-  ];
+  const { schema, attributes, relations, filters, search } = view;
+  const clauses = (areNegations: boolean) =>
+    filters.flatMap((filter, at) => (isNegation(filter) === areNegations ? filterClauses(filter, at) : []));
+  const required = clauses(false);
+  if (search) required.push(...rowSearchClauses(schema, attributes, relations, search));
+  return { required, excluded: clauses(true) };
 }
 
 const idents = (attributes: Attribute[]): string => attributes.map(({ ident }) => `:${ident}`).join(" ");

@@ -1,7 +1,7 @@
 import { CommitTime, summary } from "../../components/Annotations.tsx";
 import { AttributeName, ChangeView } from "../../components/Changes.tsx";
 import { Card } from "../../components/Page.tsx";
-import { Async, Empty } from "../../components/States.tsx";
+import { Absent, Async, Empty } from "../../components/States.tsx";
 import { LabelsContext, TransactionLink } from "../../components/Value.tsx";
 import type { Change } from "../../model/changes.ts";
 import { isEditable } from "../../model/schema.ts";
@@ -12,7 +12,7 @@ import { useRoute } from "../../state/route.ts";
 import { hasLongHistory, loadTimeline } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
-export function Timeline({ e }: { e: Id }) {
+export function Timeline({ e, canRestore }: { e: Id; canRestore: boolean }) {
   const route = useRoute();
   const until = route.count("until");
   const { keepsHistory, snapshot } = useDatabase();
@@ -33,10 +33,12 @@ export function Timeline({ e }: { e: Id }) {
             </Empty>
           ) : (
             <LabelsContext value={timeline.labels}>
-              {timeline.entries.length === 0 && <Empty icon="history" title="No changes until this time" />}
+              {timeline.entries.length === 0 && (
+                <Absent things="changes" icon="history" title="No changes until this time" />
+              )}
               <ol className="timeline">
                 {timeline.entries.map((entry) => (
-                  <Entry key={entry.transaction.t} {...entry} />
+                  <Entry key={entry.transaction.t} {...entry} canRestore={canRestore} />
                 ))}
               </ol>
               {timeline.older !== undefined && (
@@ -56,10 +58,12 @@ function Entry({
   transaction,
   changes,
   isIncomplete,
+  canRestore,
 }: {
   transaction: Transaction;
   changes: Change[];
   isIncomplete: boolean;
+  canRestore: boolean;
 }) {
   const { schema } = useDatabase();
   return (
@@ -75,7 +79,7 @@ function Entry({
           <div key={at} className="entry-change">
             <AttributeName ident={change.a} />
             <ChangeView change={change} among={changes} />
-            {change.before !== undefined && attribute && isEditable(attribute) && (
+            {canRestore && change.before !== undefined && attribute && isEditable(attribute) && (
               <RestoreButton e={change.e} attribute={attribute} value={change.before} />
             )}
           </div>

@@ -1,4 +1,5 @@
 import { useEffect, useState } from "react";
+import { isCancelledByCaller } from "../../api/http.ts";
 import { Reader, type Snapshot } from "../../api/reader.ts";
 import type { Warning } from "../../api/types.ts";
 import { Async, Empty } from "../../components/States.tsx";
@@ -15,8 +16,10 @@ import { Export } from "./Export.tsx";
 import { loadPage, type QuerySpec, type ResultPage } from "./run.ts";
 import { useQueryLoad } from "./useQueryLoad.ts";
 
-interface Props {
+export interface ResultsProps {
   spec: QuerySpec;
+  /** Whether the editor has changed since `spec` was run. */
+  isEdited: boolean;
   isChart: boolean;
   onError: (error?: Error) => void;
   /** It must be stable across renders. */
@@ -31,20 +34,22 @@ interface Position {
 }
 
 /** Holds one page at a time, so a result of any size needs the same memory. */
-export function Results({ spec, isChart, onError, onWarnings }: Props) {
+export function Results({ spec, isEdited, isChart, onError, onWarnings }: ResultsProps) {
   const { snapshot, schema } = useDatabase();
   const time = snapshot.isLive || snapshot.t;
   const [visited, setVisited] = useState<{ time: typeof time; positions: Position[] }>({ time, positions: [] });
   const positions = visited.time === time ? visited.positions : [];
   const position = positions.at(-1);
-  const [isCancelled, setCancelled] = useState(false);
+  const [cancellation, setCancellation] = useState<string>();
   const isWatched = useRoute().get("watch") === "true" && !position;
   const read = async (reader: Reader) => {
-    if (isCancelled) return undefined;
+    if (cancellation) return undefined;
     const source = position ? new Reader(position.snapshot, reader.signal) : reader;
     return { ...(await loadPage(source, schema, spec, position?.resume)), offset: position?.offset ?? 0 };
   };
-  const loaded = useQueryLoad(`${isCancelled} ${position?.resume}`, isWatched, read, onError);
+  const loaded = useQueryLoad(`${cancellation} ${position?.resume}`, isWatched, read, onError);
+  // A query that is cancelled from the activity screen must not start again with the next transaction.
+  if (!cancellation && isCancelledByCaller(loaded.error)) setCancellation(loaded.error.message);
   const warnings = loaded.data?.warnings;
   useEffect(() => {
     onWarnings(warnings && { text: spec.text, warnings });
@@ -55,12 +60,12 @@ export function Results({ spec, isChart, onError, onWarnings }: Props) {
     const visit = (positions: Position[]) => () => loaded.isLoading || setVisited({ time, positions });
     return (
       <LabelsContext value={page.labels}>
-        <Export spec={spec} snapshot={page.snapshot} found={page.found} />
+        {!isEdited && <Export spec={spec} snapshot={page.snapshot} found={page.found} />}
         <Warnings warnings={page.warnings} />
         {rows.length === 0 ? (
           <Empty icon="search" title="The query has no results" />
         ) : isChart ? (
-          <Chart page={page} />
+          <Chart page={page} spec={spec} />
         ) : (
           <ResultTable page={page} />
         )}
@@ -80,7 +85,11 @@ export function Results({ spec, isChart, onError, onWarnings }: Props) {
     );
   };
   return (
-    <Cancellable isRunning={loaded.isLoading} isCancelled={isCancelled} onCancel={() => setCancelled(true)}>
+    <Cancellable
+      isRunning={loaded.isRunning}
+      cancellation={cancellation}
+      onCancel={() => setCancellation("the query was cancelled")}
+    >
       <Async loaded={loaded}>{(page) => page && show(page)}</Async>
     </Cancellable>
   );

@@ -6,7 +6,7 @@ import { AttributeName } from "../../components/Changes.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Empty, Failure } from "../../components/States.tsx";
 import { PagedTable, type TableColumn } from "../../components/Table.tsx";
-import { formatCount, plural } from "../../model/format.ts";
+import { containsFolded, formatCount, plural } from "../../model/format.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useLoad } from "../../state/load.ts";
@@ -23,15 +23,15 @@ const COUNTS = { Entities: "entities", Facts: "current", "With history": "datoms
 
 export function Attributes({ schema }: { schema: Schema }) {
   const [route, { schema: latest }] = [useRoute(), useDatabase()];
-  const search = route.get("search")?.toLowerCase() ?? "";
+  const search = route.get("search") ?? "";
   const { counts, count } = useCounts();
   const matching = [...schema.namespaces.values()]
     .flat()
-    .filter(({ ident, doc }) => `:${ident} ${doc}`.toLowerCase().includes(search));
+    .filter(({ ident, doc }) => containsFolded(`:${ident} ${doc}`, search));
   const counted = Object.entries(counts.data ? COUNTS : {}).map(([name, key]): TableColumn<Attribute> => ({
     name,
     className: "numeric",
-    cell: ({ id }) => formatCount(counts.data?.get(latest.byId.get(id)?.ident ?? "")?.[key as "entities"] ?? 0),
+    cell: ({ id }) => formatCount(counts.data?.byIdent.get(latest.byId.get(id)?.ident ?? "")?.[key as "entities"] ?? 0),
   }));
   const columns: TableColumn<Attribute>[] = [
     {
@@ -64,6 +64,7 @@ export function Attributes({ schema }: { schema: Schema }) {
         <SearchField label="Find an attribute" />
         <span className="muted">{plural(matching.length, "attribute")}</span>
         <div className="row end">
+          {counts.data && <span className="muted">Counted at t {counts.data.t}</span>}
           <Button title="Counting reads the whole database" disabled={counts.isLoading} onClick={count}>
             Count facts
           </Button>
@@ -88,7 +89,7 @@ function useCounts() {
   const counts = useLoad(String(isWanted && requested.at), async (signal) => {
     if (!isWanted) return undefined;
     const { result } = await new Reader(snapshot, signal).read<Page<{ attributes: Counts[] }>>("stats", {});
-    return new Map(result.attributes.map((counts) => [counts.ident, counts]));
+    return { t: snapshot.t, byIdent: new Map(result.attributes.map((counts) => [counts.ident, counts])) };
   });
   return { counts, count: () => setRequested({ time, at: Date.now() }) };
 }

@@ -12,7 +12,8 @@ import { Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Async, Empty, Failure } from "../../components/States.tsx";
 import { Paged } from "../../components/Table.tsx";
-import { plural } from "../../model/format.ts";
+import { canListAll } from "../../model/access.ts";
+import { containsFolded, plural } from "../../model/format.ts";
 import { useCaller } from "../../state/database.ts";
 import { useAction, useLoad } from "../../state/load.ts";
 import { link, navigate, useRoute } from "../../state/route.ts";
@@ -25,7 +26,7 @@ export function Databases() {
   const loaded = useLoad("", (signal) =>
     request<{ databases: DatabaseInfo[] }>("databases?timeout_ms=5000", { signal }),
   );
-  const matches = ({ name }: DatabaseInfo) => name.toLowerCase().includes(search.toLowerCase());
+  const matches = ({ name }: DatabaseInfo) => containsFolded(name, search);
   const actions = (
     <>
       <SearchField label="Find a database" />
@@ -43,19 +44,22 @@ export function Databases() {
     <Page title="Databases" detail={loaded.data && plural(loaded.data.databases.length, "database")} actions={actions}>
       <Async loaded={loaded}>
         {({ databases }) =>
-          databases.length === 0 ? (
-            <Empty icon="database" title="No databases yet">
-              <p>
-                Create one, or start the server with <code>annals dev --sample</code> to get two samples.
-              </p>
-            </Empty>
-          ) : (
-            <DatabaseList key={search} databases={databases.filter(matches)} />
-          )
+          databases.length === 0 ? <NoDatabases /> : <DatabaseList key={search} databases={databases.filter(matches)} />
         }
       </Async>
       {isCreating && <CreateDialog onClose={() => setCreating(false)} />}
     </Page>
+  );
+}
+
+function NoDatabases() {
+  if (!canListAll(useCaller())) return <Empty icon="database" title="You have access to no database" />;
+  return (
+    <Empty icon="database" title="No databases yet">
+      <p>
+        Create one, or start the server with <code>annals dev --sample</code> to get two samples.
+      </p>
+    </Empty>
   );
 }
 
@@ -84,7 +88,8 @@ function DatabaseList({ databases }: { databases: DatabaseInfo[] }) {
 function CreateDialog({ onClose }: { onClose: () => void }) {
   const action = useAction();
   const create = async (name: string) => {
-    await write(databasePath(name), { method: "PUT" });
+    const { created } = await write<{ created: boolean }>(databasePath(name), { method: "PUT" });
+    if (!created) throw new Error(`the database ${name} already exists`);
     navigate(link("overview", { db: name }));
   };
   return (

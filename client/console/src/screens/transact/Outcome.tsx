@@ -6,18 +6,20 @@ import { Async, Empty, Notice } from "../../components/States.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
 import { Warnings } from "../../components/Warnings.tsx";
 import type { Change } from "../../model/changes.ts";
-import { plural } from "../../model/format.ts";
+import { plural, sentence } from "../../model/format.ts";
 import { namespaceOf } from "../../model/schema.ts";
-import { type Id, idOf } from "../../model/value.ts";
+import type { Id } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import type { Loaded } from "../../state/load.ts";
 import { TransactionDetails } from "../transactions/Difference.tsx";
 import type { Preview } from "./preview.ts";
 
+const MAX_OMISSIONS = 5;
+
 export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> }) {
   const { data, error, isLoading } = loaded;
   return (
-    <Card title="Preview" detail={data && plural(data.changes.length, "change")}>
+    <Card title="Preview" detail={data && !isLoading && plural(data.changes.length, "change")}>
       {!data && !error && !isLoading ? (
         <Empty icon="edit" title="Write a transaction to see what it would change">
           <p>Add row, Edit, Delete, Restore and Revert write one for you.</p>
@@ -29,26 +31,25 @@ export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> })
   );
 }
 
-function Changes({ changes, labels, excises, deleted, warnings, dangling: [dangling] }: Preview) {
-  if (changes.length === 0) {
-    return (
-      <Empty icon="check" title="This changes nothing">
-        <p>The database already has the facts to add, and no longer has those to remove.</p>
-      </Empty>
-    );
-  }
+function Changes({ changes, labels, excises, deleted, warnings, obstacle, omissions }: Preview) {
   return (
     <LabelsContext value={labels}>
       <Warnings warnings={warnings} />
-      {excises && <Notice kind="warning">This transaction erases data permanently, including its history.</Notice>}
-      {dangling && (
-        <Notice kind="warning">
-          This cannot be committed: :{dangling.a} would refer to entity {idOf(dangling.after ?? null)}, which does not
-          exist or has been deleted.
+      {obstacle && <Notice kind="warning">This cannot be committed: {obstacle}.</Notice>}
+      {omissions.slice(0, MAX_OMISSIONS).map((omission, at) => (
+        <Notice key={at} kind="warning">
+          {sentence(omission)}.
         </Notice>
-      )}
+      ))}
+      {excises && <Notice kind="warning">This transaction erases data permanently, including its history.</Notice>}
       {deleted.size > 0 && <Notice kind="warning">{describeDeletion(changes, deleted)}</Notice>}
-      <ChangeTable changes={changes} />
+      {changes.length > 0 ? (
+        <ChangeTable changes={changes} />
+      ) : (
+        <Empty icon="check" title="This changes nothing">
+          <p>The database already has the facts to add, and no longer has those to remove.</p>
+        </Empty>
+      )}
     </LabelsContext>
   );
 }
@@ -63,9 +64,15 @@ function describeDeletion(changes: Change[], deleted: Set<Id>): string {
   return `This deletes ${new Intl.ListFormat("en").format(counts)}.${rest}`;
 }
 
-export function Committed({ report, hasDetails }: { report: Report; hasDetails: boolean }) {
+/** With `hasDraft`, the editor has another text, which must not appear to be committed. */
+export function Committed({ report, hasDraft }: { report: Report; hasDraft: boolean }) {
   const { t, replayed } = report;
   const { snapshot } = useDatabase();
+  if (hasDraft) {
+    return (
+      <Notice>Your previous text was committed as transaction {t}. The text in the editor is not committed.</Notice>
+    );
+  }
   return (
     <>
       <Notice kind="success">
@@ -74,7 +81,7 @@ export function Committed({ report, hasDetails }: { report: Report; hasDetails: 
           : `Committed as transaction ${t}.`}
       </Notice>
       <Warnings warnings={report.warning_details} />
-      {hasDetails && t <= snapshot.t && <TransactionDetails key={t} t={t} />}
+      {t <= snapshot.t && <TransactionDetails key={t} t={t} />}
     </>
   );
 }

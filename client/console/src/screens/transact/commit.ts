@@ -1,11 +1,11 @@
 // Commits a transaction at most once, also across lost responses and reloads.
 import { useEffect, useRef, useState } from "react";
 import { Problem } from "../../api/http.ts";
-import { store, stored } from "../../api/storage.ts";
+import { pathOf } from "../../api/reader.ts";
 import type { Report } from "../../api/types.ts";
 import { isUnknownOutcome, transact } from "../../api/write.ts";
 import { useDatabase } from "../../state/database.ts";
-import { pathOf } from "./preview.ts";
+import { useOwnStore } from "../../state/owner.ts";
 
 export interface Sent {
   text: string;
@@ -31,16 +31,15 @@ interface Commit {
   dismiss: (isCommitted: boolean) => void;
   failure?: { text: string; error: Error };
   report?: Report;
+  forgetReport: () => void;
 }
 
 export const isConflict = (error: unknown): boolean => error instanceof Problem && error.body.code === "TX_CONFLICT";
 
 export function useCommit(onCommitted: (text: string) => void, onConflict: () => void): Commit {
   const { latest, refresh } = useDatabase();
-  const key = `unconfirmed.${latest.incarnation}`;
-  const [sent, setSent] = useState(
-    () => (JSON.parse(stored("sessionStorage", key) ?? "null") as Sent | null) ?? undefined,
-  );
+  const store = useOwnStore<Sent>(`unconfirmed.${latest.incarnation}`);
+  const [sent, setSent] = useState(store.read);
   const [state, setState] = useState<Pick<Commit, "isBusy" | "failure" | "report">>({ isBusy: false });
   // Unset while the screen is not shown.
   const notify = useRef<typeof onCommitted>(undefined);
@@ -50,7 +49,7 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
   });
 
   const remember = (sent: Sent | undefined) => {
-    store("sessionStorage", key, sent && JSON.stringify(sent));
+    store.write(sent);
     setSent(sent);
   };
   const send = async (previewed: Previewed, renew?: Renew, retries = MAX_RETRIES): Promise<void> => {
@@ -77,7 +76,8 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
     remember(sent && !isCommitted ? { ...sent, isDismissed: true } : undefined);
     setState({ isBusy: false });
   };
-  return { ...state, send, dismiss, unconfirmed: state.isBusy || sent?.isDismissed ? undefined : sent };
+  const forgetReport = () => setState((last) => ({ ...last, report: undefined }));
+  return { ...state, send, dismiss, forgetReport, unconfirmed: state.isBusy || sent?.isDismissed ? undefined : sent };
 }
 
 /** `crypto.randomUUID` does not exist on a page that is served over plain HTTP. */

@@ -13,6 +13,7 @@ import { loadTransactions } from "../../model/transactions.ts";
 import { idOf, tOf } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
+import { reversal } from "../entity/edits.ts";
 
 const MAX_DATOMS = 10_000;
 
@@ -42,7 +43,7 @@ export function TransactionDetails({ t }: { t: number }) {
       <a
         className="button"
         title="Preview a transaction that undoes this one"
-        href={route.to("transact", { t: undefined, data: `[[:db/revert ${shown}]]` })}
+        href={route.to("transact", { t: undefined, data: reversal(shown) })}
       >
         Revert
       </a>
@@ -69,11 +70,10 @@ export function TransactionDetails({ t }: { t: number }) {
 export function Difference({ from, to }: { from: number; to: number }) {
   const { snapshot } = useDatabase();
   const loaded = useRead(`${from} ${to}`, (reader, schema) => loadDifference(reader, schema, from, to));
+  // Reading ends at the selected time, and at the limit of datoms.
+  const whole = to <= snapshot.t && !loaded.isLoading && loaded.data?.stoppedAt === undefined ? loaded.data : undefined;
   return (
-    <Card
-      title={`Net changes from t ${from} to t ${to}`}
-      detail={loaded.data && plural(loaded.data.changes.length, "change")}
-    >
+    <Card title={`Net changes from t ${from} to t ${to}`} detail={whole && plural(whole.changes.length, "change")}>
       {to > snapshot.t ? (
         <Later />
       ) : (
