@@ -2,7 +2,7 @@
 
 use annals_db::{Db, T};
 use annals_edn::{Code, Edn, Error};
-use annals_query::{Argument, Datum, Prepared, QueryCtx};
+use annals_query::{Argument, Datum, QueryCtx};
 
 use crate::random::Random;
 use crate::support::{all, answer, apply, arguments, counted, memory_budget, people, prepared, row_budget};
@@ -72,7 +72,7 @@ fn shown(rows: Vec<Vec<Datum>>) -> Vec<String> {
 }
 
 fn run(query: &str, args: &[Argument], ctx: QueryCtx<'_>) -> Result<Vec<Vec<Datum>>, Error> {
-    all(Prepared::new(&Edn::string(query), args)?.run(args, ctx)?)
+    all(crate::compatible::prepare(&Edn::string(query), args)?.run(args, ctx)?)
 }
 
 /// The rows of `given` with what `call` answers for each by itself, and the errors.
