@@ -53,9 +53,10 @@ def test_a_job_binds_the_backup_claim_and_is_replaced_when_it_changes() -> None:
         assert not jobs({"backup": backup | elsewhere})
 
 
-def test_services_lead_to_named_ports_in_both_families() -> None:
-    service = {"type": "LoadBalancer", "trafficDistribution": "PreferClose"}
-    objects = render({"peer": {"service": service}, "kubeVersion": "1.31"})
+@pytest.mark.parametrize(("distribution", "version"), [("PreferClose", "1.31"), ("PreferSameZone", "1.34")])
+def test_services_lead_to_named_ports_in_both_families(distribution: str, version: str) -> None:
+    service = {"type": "LoadBalancer", "trafficDistribution": distribution}
+    objects = render({"peer": {"service": service}, "kubeVersion": version})
     services = {item["metadata"]["name"]: item["spec"] for item in objects.of("Service")}
     headless = {name for name, spec in services.items() if spec.get("clusterIP") == "None"}
     assert headless == {"annals-transactor", "annals-peer-headless"}

@@ -148,8 +148,9 @@ peer:
     type: ClusterIP
     # -- Annotations for the Service
     annotations: {}
-    # -- Set to `PreferClose` to route clients to peer servers in their own zone
-    # @schema {"enum": ["", "PreferClose"]}
+    # -- Set to `PreferSameZone` to route clients to peer servers in their own zone. Before Kubernetes 1.34, its name
+    # is `PreferClose`
+    # @schema {"enum": ["", "PreferSameZone", "PreferClose"]}
     trafficDistribution: ""
   route:
     # -- Gateway API listeners with `tls.mode: Passthrough`, such as `[{name: edge, namespace: gateways, sectionName:
