@@ -2,6 +2,7 @@
 {{- $me := dict "root" . "name" "peer" "component" "peer" }}
 {{- $storage := include "annals.storage" $me | fromJson }}
 {{- $modern := semverCompare ">=1.30-0" (include "annals.kubeVersion" .) }}
+{{- $installed := lookup "apps/v1" "Deployment" (include "annals.namespace" .) (printf "%s-peer" (include "annals.fullname" .)) }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,6 +40,9 @@ metadata:
 spec:
   {{- if not $part.autoscaling.enabled }}
   replicas: {{ $part.replicas }}
+  {{- else if $installed }}
+  {{- /* Kubernetes resets the number to 1 if an upgrade removes this field. */}}
+  replicas: {{ $installed.spec.replicas }}
   {{- end }}
   minReadySeconds: 5
   strategy:
