@@ -59,6 +59,11 @@ def serve_logs(server: ApiServer, logs: dict[str, str]) -> ThreadingHTTPServer:
     return listener
 
 
+def tag_of(pod: Object) -> str:
+    image: str = pod["spec"]["containers"][0]["image"]
+    return image.split(":")[-1]
+
+
 class Kubelet:
     """One node with `images`, by their tags. Each pod has a thread."""
 
@@ -118,12 +123,12 @@ class Kubelet:
         self.provisioned.add(name)
 
     def admit(self, pod: Object) -> None:
-        """Starts a pod that is new, once its claims are there."""
+        """Starts a pod that is new, once its image and its claims are there."""
         name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
         claims = claims_of(pod)
         if uid in self.lives or name in self.cluster.addresses or name in self.unschedulable:
             return
-        if any(claim["claimName"] not in self.claims for claim in claims):
+        if tag_of(pod) not in self.images or any(claim["claimName"] not in self.claims for claim in claims):
             return
         for claim in claims:
             claim["claimName"] = self.claims[claim["claimName"]]
@@ -136,7 +141,7 @@ class Kubelet:
         name, uid = item["metadata"]["name"], item["metadata"]["uid"]
         try:
             self.cluster.unready |= {name} if "-peer-" in name else set()
-            pod = Pod(self.cluster, name, item, {}, self.images[item["spec"]["containers"][0]["image"].split(":")[-1]])
+            pod = Pod(self.cluster, name, item, {}, self.images[tag_of(item)])
             if item["spec"]["restartPolicy"] == "Never":
                 self.run(pod)
             else:

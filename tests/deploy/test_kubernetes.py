@@ -1,6 +1,6 @@
 """Helm installs the chart into a real control plane, then upgrades, rolls back, scales and restores it under load.
 
-All tests but the first share one cluster and depend on each other, in file order. $ANNALS_BEFORE is the binary that
+All tests but the first two share one cluster and depend on each other, in file order. $ANNALS_BEFORE is the binary that
 is installed first, and defaults to $ANNALS, the one that it is upgraded to.
 """
 
@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from chart import APP_VERSION, RELEASED
+from kubelet import tag_of
 from kubernetes import Refused
 from launcher import TIMEOUT_SECONDS, wait_for
 from release import CHANGE, JOB, Release, command_blocks, control_plane, needs_kubernetes, runbook_blocks
@@ -90,6 +91,29 @@ def test_the_manual_leads_from_a_laptop_installation_to_its_removal(tmp_path: Pa
         assert not release.shell("kubectl get all,pvc,secret,configmap,networkpolicy -o name").strip()
 
 
+def test_the_runbook_repairs_an_installation_with_a_wrong_image(tmp_path: Path) -> None:
+    """Must precede the shared cluster too."""
+    _, repair, delete = runbook_blocks("Upgrade and roll back")
+
+    def images() -> list[str]:
+        pods = [pod for pod in release.server.listed("pods") if "-transactor-" in pod["metadata"]["name"]]
+        return [tag_of(pod) for pod in pods]
+
+    with control_plane(tmp_path) as release:
+        release.shell("helm install annals deploy/helm/annals --set image.tag=wrong")
+        wait_for("all transactors are pending", lambda: images() == 3 * ["wrong"])
+        with pytest.raises(AssertionError, match=r"only 0 of 3 pods .* xargs -r kubectl delete pod -n db"):
+            release.shell(f"{CHANGE} --set image.tag=next")
+        notes = release.shell(f"{repair.strip()} --set image.tag=next")
+        wait_for("the rolling update has begun", lambda: "next" in images())
+        release.shell(delete)
+        release.settle()
+        release.cluster.expect_voters(3)
+
+        (from_notes,) = [line for line in notes.splitlines() if "xargs" in line]
+        assert not release.shell(from_notes).strip(), "it deletes no pod that is ready"
+
+
 def test_the_last_released_chart_founds_a_group(release: Release) -> None:
     release.cluster.expect_voters(3)
 
@@ -164,6 +188,16 @@ def test_scaling_takes_members_in_and_out(release: Release, shop: Shop) -> None:
             release.typed(f"{CHANGE} --set transactor.replicas={replicas}")
             release.settle()
             release.cluster.expect_voters(replicas)
+
+
+def test_upgrades_with_an_autoscaler_keep_the_number_of_peer_servers(release: Release) -> None:
+    replicas = "kubectl get deployment annals-peer -o jsonpath={.spec.replicas}"
+    # The second upgrade would remove the field if only the first had it.
+    for _ in range(2):
+        release.shell(f"{CHANGE} --set peer.autoscaling.enabled=true")
+        assert release.shell(replicas) == "2"
+    release.shell(f"{CHANGE} --set peer.autoscaling.enabled=false")
+    release.settle()
 
 
 def test_any_pod_may_be_deleted(release: Release, shop: Shop) -> None:

@@ -80,3 +80,9 @@ envFrom:
 volumeMounts:
   - {name: files, mountPath: /etc/annals, readOnly: true}
 {{- end }}
+
+{{/* The command that completes a repair. A rolling update waits for each pod to be ready, which needs a quorum. */}}
+{{- define "annals.deleteUnready" -}}
+{{- $in := printf "-n %s" (include "annals.namespace" .) -}}
+kubectl get pods {{ $in }} -l app.kubernetes.io/instance={{ .Release.Name }},app.kubernetes.io/component=transactor --no-headers -o 'custom-columns=:.metadata.name,:.status.conditions[?(@.type=="Ready")].status' | awk '$2 != "True" {print $1}' | xargs -r kubectl delete pod {{ $in }}
+{{- end }}

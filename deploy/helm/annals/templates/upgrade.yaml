@@ -10,7 +10,7 @@
 {{- $maxMembers := 7 }}
 
 {{- if and $check .Release.IsUpgrade (lt $ready $replicas) }}
-{{- fail (printf "only %d of %d pods of StatefulSet %s are ready, so a rolling update could lose quorum. Wait until all are ready, or set transactor.upgradeCheck=false if this upgrade is the repair" $ready $replicas $name) }}
+{{- fail (printf "only %d of %d pods of StatefulSet %s are ready, so a rolling update could lose quorum. Wait until all are ready, or set transactor.upgradeCheck=false if this upgrade is the repair, and afterwards replace the pods that are not ready: %s" $ready $replicas $name (include "annals.deleteUnready" .)) }}
 {{- end }}
 {{- if and .Release.IsUpgrade (eq $part.removeMembers "auto") (ge $replicas 3) (lt (int $part.replicas) 3) }}
 {{- fail (printf "this upgrade would shrink %d transactors to %d, which cannot survive a failure. Set transactor.replicas=%d, or transactor.removeMembers=always to shrink anyway" $replicas (int $part.replicas) $replicas) }}
