@@ -10,7 +10,7 @@ use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value
 use annals_edn::{Code, Error};
 use annals_wire::db::value_to_wire;
 use annals_wire::v1::value::Kind;
-use annals_wire::value::{nil, to_edn};
+use annals_wire::value::nil;
 use annals_wire::{decode_error, encode_error, v1 as wire};
 use bytes::Bytes;
 
@@ -19,6 +19,9 @@ use crate::confirmed::SCRATCH_COUNTER;
 use crate::forms::{self, keyword, vector};
 use crate::ids::Ids;
 use crate::v1::{Conflict, Edit};
+
+/// An attribute of an entity.
+pub(crate) type Field = (EntityId, AttrId);
 
 /// The operation that retracts a value, which `is_replaced` if it is a component that must not be detached.
 pub(crate) fn retraction(is_replaced: bool) -> &'static str {
@@ -80,14 +83,60 @@ pub(crate) fn is_of_value(check: &wire::Value) -> bool {
 
 /// Removes the base of `conflict`, and replaces the other user's value by that in `db`.
 pub(crate) fn forget_values(db: &Db, conflict: &mut Conflict) {
-    let Some(mine) = &mut conflict.mine else { return };
-    let a = db.schema().attribute_of(&Keyword::new(mine.attribute.as_str()));
-    let current = a.and_then(|a| db.values(EntityId(mine.entity), a.id).ok()?.pop());
-    (mine.base, conflict.theirs) = (None, current.map(|(value, _)| value_to_wire(value.as_ref())));
+    conflict.theirs = field_of(db, conflict).and_then(|field| current(db, field));
+    conflict.mine.iter_mut().for_each(|mine| mine.base = None);
+}
+
+/// The value of a field of cardinality one.
+pub(crate) fn current(db: &Db, (e, a): Field) -> Option<wire::Value> {
+    db.values(e, a).ok()?.pop().map(|(value, _)| value_to_wire(value.as_ref()))
+}
+
+/// The entity and the attribute of `conflict`.
+pub(crate) fn field_of(db: &Db, conflict: &Conflict) -> Option<Field> {
+    let mine = conflict.mine.as_ref()?;
+    Some((EntityId(mine.entity), db.schema().attribute_of(&Keyword::new(mine.attribute.as_str()))?.id))
+}
+
+/// A conflict as the application has shown it.
+pub(crate) struct Shown {
+    pub(crate) field: Field,
+    pub(crate) theirs: Option<wire::Value>,
+    /// Whether the resolution sets the field. Otherwise it accepts `theirs`.
+    pub(crate) is_set: bool,
+}
+
+impl Shown {
+    /// Makes `checks`, those of the prediction `body` on `db`, compare with the value that was shown.
+    pub(crate) fn enforce(self, db: &Db, body: &TxBody, checks: &mut Vec<wire::Value>) {
+        let Shown { field: (e, a), theirs, is_set } = self;
+        let mut own = checks.iter_mut().filter(|check| field(db, check) == Some((e, a)));
+        // Of a pair, the second form has the base.
+        if let Some(Kind::VectorValue(check)) = own.next_back().and_then(|check| check.kind.as_mut()) {
+            match &mut check.values[..] {
+                [_, _, _, base, _] => *base = theirs.unwrap_or_else(nil),
+                [_, _, _, base] => theirs.into_iter().for_each(|theirs| *base = theirs),
+                _ => {}
+            }
+            return;
+        }
+        // The choice changes nothing locally, but would hide or overwrite a newer value.
+        let value = if is_set { current(db, (e, a)) } else { theirs.clone() };
+        let is_changed = body.datoms.iter().any(|datom| (datom.e, datom.a) == (e, a));
+        if let Some(attribute) = db.schema().attribute(a).filter(|_| value.is_some() && !is_changed) {
+            checks.extend(of_change(
+                forms::entity(e),
+                &attribute.ident,
+                theirs.unwrap_or_else(nil),
+                value,
+                false,
+            ));
+        }
+    }
 }
 
 /// The entity and the attribute that the form `check` is about.
-pub(crate) fn field(db: &Db, check: &wire::Value) -> Option<(EntityId, AttrId)> {
+pub(crate) fn field(db: &Db, check: &wire::Value) -> Option<Field> {
     let [_, e, wire::Value { kind: Some(Kind::KeywordValue(attribute)) }, ..] = forms::items(check) else {
         return None;
     };
@@ -102,11 +151,9 @@ pub(crate) fn conflict(db: &Db, check: &wire::Value) -> Option<Conflict> {
         return None;
     };
     let (e, a) = field(db, check)?;
-    let theirs = db.values(e, a).ok()?.pop().map(|(value, _)| value_to_wire(value.as_ref()));
+    let theirs = current(db, (e, a));
     let (base, value) = (Some(base).filter(|base| **base != nil()), value.first());
-    // A check can have a reference as a number, and a tuple as a vector.
-    let text = |value: Option<&wire::Value>| Some(to_edn(value?).ok()?.to_string());
-    if text(theirs.as_ref()) == text(base) || (theirs.is_none() && value.is_none()) {
+    if forms::is_same(theirs.as_ref(), base) || (theirs.is_none() && value.is_none()) {
         return None;
     }
     let mine = Edit { entity: e.0, attribute: attribute.clone(), base: base.cloned(), value: value.cloned() };

@@ -19,7 +19,7 @@ use self::scopes::Scopes;
 pub(crate) use self::scopes::is_retried;
 use crate::confirmed::Confirmed;
 use crate::journal::Journal;
-use crate::queue::{Entry, Queue, deleted};
+use crate::queue::{Entry, Queue, deleted, other_organization};
 use crate::v1::{FORMAT, ROW_FORMAT, Record};
 use crate::{Result, drafts, forms};
 
@@ -52,6 +52,8 @@ pub(crate) struct Connection {
     has_advanced: bool,
     /// With a doubt, the stream is a *probe*, which only finds out the current state of the database.
     pub(crate) doubt: Doubt,
+    /// That of its JWT, if the store could have the transactions of another.
+    pub(crate) organization: Option<String>,
     scopes: Scopes,
     /// The transactions in flight.
     sent: HashSet<u128>,
@@ -170,6 +172,9 @@ impl Connection {
         queue: &Queue,
         confirmed: &Confirmed,
     ) -> Result<wire::LiveTransaction> {
+        if self.organization.as_ref().is_some_and(|organization| !entry.is_for(organization)) {
+            return Err(other_organization());
+        }
         let is_other = |incarnation: &Bytes| !self.incarnation.is_empty() && *incarnation != self.incarnation;
         let is_elsewhere = !entry.belongs_to(&self.incarnation)
             || queue.commits_for(entry).any(|(report, _)| is_other(&report.incarnation));

@@ -4,23 +4,27 @@
 //! Queries on the database therefore do not see it. Its view is the database with the edits as one speculation, and its
 //! commit is one transaction under the committer's rights. An entity that a draft creates is a tempid.
 
+mod edit;
+mod revision;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value, ValueRef};
-use annals_edn::{Code, Edn, Error, Node, read_one};
-use annals_query::Datum;
+use annals_edn::{Code, Edn, Error};
 use annals_query::datum::value_to_edn;
 use annals_wire::v1 as wire;
 use annals_wire::value::from_edn;
 use bytes::Bytes;
 
+use self::edit::Edit;
+pub(crate) use self::revision::Revision;
 use crate::components::Replacements;
 use crate::forms::{self, keyword, map, string, uuid, vector};
 use crate::ids::{DRAFTS, Ids};
 use crate::prediction::{Predictor, is_unnamed, unnamed};
 use crate::queue::Queue;
-use crate::{Result, checks, v1};
+use crate::{Result, v1};
 
 /// The transaction that installs the attributes of drafts, as EDN.
 pub const DRAFT_SCHEMA: &str = include_str!("../drafts.edn");
@@ -31,16 +35,8 @@ pub(crate) struct Draft<'a> {
     revision: Option<Value>,
     /// By key.
     edits: BTreeMap<String, Edit>,
-}
-
-/// The change of one attribute of one entity, or of one value of a cardinality-many attribute. Nil stands for no value.
-struct Edit {
-    entity: Edn,
-    attribute: Keyword,
-    base: Edn,
-    value: Edn,
-    /// If the base is a component, whether it is detached instead of replaced. Edits from 0.3.0 do not have this.
-    detaches: Option<bool>,
+    /// The strings of `edits`.
+    texts: BTreeMap<String, String>,
 }
 
 /// The forms that create a draft, whose entity also has the attributes in `more`.
@@ -83,8 +79,24 @@ pub(crate) fn verify(expected: &v1::ExpectedDraft, confirmed: &Db) -> Result<()>
     Err(Error::new(Code::CasFailed, message).hint("review its edits, and commit it again"))
 }
 
+/// The name of the draft that a transaction with these `checks` commits.
+pub(crate) fn committed_by(checks: &[wire::Value]) -> Option<&str> {
+    looked_up(forms::items(checks.last()?).get(1)?, "draft/name")
+}
+
+/// The start of the tempids that the transaction `tx` adds to a draft, which must not meet those of others.
+pub(crate) fn tempid_prefix(tx: u128) -> String {
+    format!("{tx:032x}/")
+}
+
 fn by_name(name: &str) -> wire::Value {
     vector(vec![keyword("draft/name"), string(name.to_owned())])
+}
+
+/// The string of `form`, if that is a lookup ref with `attribute`.
+fn looked_up<'a>(form: &'a wire::Value, attribute: &str) -> Option<&'a str> {
+    let [key, value] = forms::items(form) else { return None };
+    forms::text(value).filter(|_| forms::name(key) == attribute)
 }
 
 impl<'a> Draft<'a> {
@@ -99,17 +111,18 @@ impl<'a> Draft<'a> {
         };
         let e = db.lookup(attribute("draft/name")?, &ValueRef::String(name))?.ok_or_else(|| missing(name))?;
         let one = |e: EntityId, a: AttrId| Ok::<_, Error>(db.values(e, a)?.pop().map(|(value, _)| value));
-        let (key, change, mut edits) =
-            (attribute("draft.edit/key")?, attribute("draft.edit/change")?, BTreeMap::new());
+        let (key, change) = (attribute("draft.edit/key")?, attribute("draft.edit/change")?);
+        let (mut edits, mut texts) = (BTreeMap::new(), BTreeMap::new());
         for (edit, _) in db.values(e, attribute("draft/edits")?)? {
             if let Value::Ref(edit) = edit
                 && let (Some(Value::String(key)), Some(Value::String(change))) =
                     (one(edit, key)?, one(edit, change)?)
             {
                 edits.insert(key.to_string(), Edit::parse(&change)?);
+                texts.insert(key.to_string(), change.to_string());
             }
         }
-        Ok(Draft { name, revision: one(e, attribute("draft/revision")?)?, edits })
+        Ok(Draft { name, revision: one(e, attribute("draft/revision")?)?, edits, texts })
     }
 
     /// `db` with the edits, and the datoms that they add and retract.
@@ -137,15 +150,14 @@ impl<'a> Draft<'a> {
         v1::QueueEntry { forms: Some(wire::ValueList { values }), checks, draft, ..Default::default() }
     }
 
-    /// The forms that add the effects of `body`, a transaction on the draft's `view`, to the draft.
+    /// The revision that adds the effects of `body`, a transaction on the draft's `view`, to the draft.
     pub(crate) fn extend(
         &self,
         view: &Db,
         body: &TxBody,
         replacements: &Replacements,
-        revision: u128,
         ids: &Ids,
-    ) -> Result<Vec<wire::Value>> {
+    ) -> Result<Revision> {
         let schema = view.schema();
         let is_edit = |datom: &&Datom| datom.e.as_t().is_none() && !schema.composites().contains(&datom.a);
         let mut changed: BTreeMap<String, Edit> = BTreeMap::new();
@@ -158,7 +170,9 @@ impl<'a> Draft<'a> {
             let which = if attribute.cardinality == Cardinality::Many { value.clone() } else { Edn::nil() };
             let key = format!("{:?} {entity} {} {which}", self.name, attribute.ident);
             let key = blake3::hash(key.as_bytes()).to_hex()[..32].to_owned();
-            let (earlier, is_caused) = (self.edits.get(&key), replacements.cause(datom));
+            // The base of an edit that was changed back may be outdated.
+            let earlier = self.edits.get(&key).filter(|edit| edit.is_effective());
+            let is_caused = replacements.cause(datom);
             // The writer deletes a replaced component, so the draft only drops its own edits of it.
             if is_caused && earlier.is_none() {
                 continue;
@@ -181,44 +195,38 @@ impl<'a> Draft<'a> {
                 (false, false) => Edn::nil(),
             };
         }
-        let form = |(key, edit): (String, Edit)| {
-            let mut change =
-                vec![edit.entity, Edn::new(Node::Keyword(edit.attribute)), edit.base, edit.value];
-            change.extend(
-                edit.detaches.map(|detaches| Edn::keyword(if detaches { "detach" } else { "replace" })),
-            );
-            let change = Edn::vector(change).to_string();
-            map(vec![("draft.edit/key", string(key)), ("draft.edit/change", string(change))])
-        };
-        let edits = vector(changed.into_iter().map(form).collect());
-        let draft = map(vec![
-            ("db/id", by_name(self.name)),
-            ("draft/revision", uuid(revision)),
-            ("draft/edits", edits),
-        ]);
-        forms::parse(Some(forms::data(vec![draft])))
+        Ok(Revision::of(self, view, changed))
+    }
+
+    /// The revision that removes the edits `removed`, which are from [`Draft::diff`].
+    ///
+    /// # Errors
+    /// `CAS_FAILED` if the draft no longer has one of them. The error of its view if the other edits need one.
+    pub(crate) fn remove(
+        mut self,
+        db: &Db,
+        removed: &[v1::Edit],
+        predictor: &mut Predictor,
+    ) -> Result<Revision> {
+        let is_removed = |(_, edit): &(&String, &Edit)| removed.contains(&edit.shown(db, &mut predictor.ids));
+        let undone = self.edits.iter().filter(is_removed).map(|(key, edit)| (key.clone(), edit.undone()));
+        let undone: BTreeMap<String, Edit> = undone.collect();
+        if undone.len() < removed.len() {
+            let message = format!("the draft {:?} does not have this edit", self.name);
+            return Err(Error::new(Code::CasFailed, message).hint("pass edits from its current diff"));
+        }
+        let (revision, was_valid) =
+            (Revision::of(&self, db, undone.clone()), self.view(db, predictor).is_ok());
+        self.edits.extend(undone);
+        match self.view(db, predictor) {
+            Err(error) if was_valid => Err(error.hint("also remove the edits that depend on this one")),
+            _ => Ok(revision),
+        }
     }
 
     /// The edits, with provisional ids for the entities that the draft creates.
     pub(crate) fn diff(&self, db: &Db, ids: &mut Ids) -> Vec<v1::Edit> {
-        let mut id = |form: &Edn| match &form.node {
-            Node::Str(tempid) => Some(ids.provisional(DRAFTS, tempid, annals_db::Partition::USER)),
-            Node::Long(id) => EntityId::from_long(*id),
-            _ => None,
-        };
-        let mut edits: Vec<v1::Edit> = Vec::new();
-        for edit in self.effective() {
-            let is_ref =
-                db.schema().attribute_of(&edit.attribute).is_some_and(|attribute| attribute.is_ref());
-            let [base, value] =
-                [&edit.base, &edit.value].map(|form| match is_ref.then(|| id(form)).flatten() {
-                    Some(e) => Some(annals_wire::db::value_to_wire(ValueRef::Ref(e))),
-                    None => (!form.is_nil()).then(|| from_edn(form)),
-                });
-            let (entity, attribute) =
-                (id(&edit.entity).map_or(0, |e| e.0), edit.attribute.as_str().to_owned());
-            edits.push(v1::Edit { entity, attribute, base, value });
-        }
+        let mut edits: Vec<v1::Edit> = self.effective().map(|edit| edit.shown(db, ids)).collect();
         edits.sort_by(|x, y| (x.entity, &x.attribute).cmp(&(y.entity, &y.attribute)));
         edits
     }
@@ -240,64 +248,7 @@ impl<'a> Draft<'a> {
 
     /// The edits that have not been changed back.
     fn effective(&self) -> impl Iterator<Item = &Edit> {
-        self.edits.values().filter(|edit| edit.base.to_string() != edit.value.to_string())
-    }
-}
-
-impl Edit {
-    /// Another user may have written `text`, so it can only be a change of one value.
-    fn parse(text: &str) -> Result<Edit> {
-        let corrupt =
-            || Error::new(Code::InvalidArgument, "an edit of the draft is corrupt").hint("discard the draft");
-        let form = read_one(text).map_err(|_| corrupt())?.without_spans();
-        let Some([entity, attribute, base, value, rest @ ..]) = form.as_seq() else { return Err(corrupt()) };
-        let is = |form: &Edn, name: &str| form.as_keyword().is_some_and(|it| it.as_str() == name);
-        let detaches = match rest {
-            [] => None,
-            [how] if is(how, "detach") => Some(true),
-            [how] if is(how, "replace") => Some(false),
-            _ => return Err(corrupt()),
-        };
-        let is_value = |form: &Edn| matches!(Datum::from_edn(form), Ok(Datum::Nil | Datum::Value(_)));
-        let is_valid =
-            matches!(entity.node, Node::Long(_) | Node::Str(_)) && is_value(base) && is_value(value);
-        let attribute = attribute.as_keyword().filter(|_| is_valid).ok_or_else(corrupt)?.clone();
-        Ok(Edit { entity: entity.clone(), attribute, base: base.clone(), value: value.clone(), detaches })
-    }
-
-    /// Whether it ends the reference to a component without detaching it.
-    fn is_replacement(&self) -> bool {
-        self.detaches == Some(false)
-    }
-
-    fn forms(&self) -> Vec<wire::Value> {
-        let form = |operation: &str, value: &Edn| {
-            let attribute = keyword(self.attribute.as_str());
-            vector(vec![keyword(operation), from_edn(&self.entity), attribute, from_edn(value)])
-        };
-        if self.value.is_nil() {
-            vec![form(checks::retraction(self.is_replacement()), &self.base)]
-        } else if self.detaches == Some(true) {
-            vec![form("db/retract", &self.base), form("db/add", &self.value)]
-        } else {
-            vec![form("db/add", &self.value)]
-        }
-    }
-
-    fn checks(&self, db: &Db) -> Vec<wire::Value> {
-        let is_one =
-            db.schema().attribute_of(&self.attribute).is_none_or(|it| it.cardinality == Cardinality::One);
-        if !is_one || !matches!(self.entity.node, Node::Long(_)) {
-            return Vec::new();
-        }
-        let value = (!self.value.is_nil()).then(|| from_edn(&self.value));
-        checks::of_change(
-            from_edn(&self.entity),
-            &self.attribute,
-            from_edn(&self.base),
-            value,
-            self.is_replacement(),
-        )
+        self.edits.values().filter(|edit| edit.is_effective())
     }
 }
 

@@ -6,7 +6,7 @@ use annals_wire::error_location::in_field;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::v1::value::Kind;
 use annals_wire::v1::{TaggedValue, TransactionData, Value, ValueList, ValueMap};
-use annals_wire::value::{from_edn, requested};
+use annals_wire::value::{from_edn, requested, to_edn};
 use bytes::Bytes;
 
 use crate::Result;
@@ -83,13 +83,36 @@ fn name_entities(map: &mut ValueMap, unnamed: &mut dyn Iterator<Item = Value>) {
     }
 }
 
-fn name(key: &Value) -> String {
+/// The name of a keyword, in any of its spellings.
+pub(crate) fn name(key: &Value) -> String {
     match &key.kind {
         Some(Kind::KeywordValue(name) | Kind::TextValue(name) | Kind::StringValue(name)) => {
             name.trim_start_matches(':').to_owned()
         }
         _ => String::new(),
     }
+}
+
+/// The content of a string.
+pub(crate) fn text(value: &Value) -> Option<&str> {
+    if let Some(Kind::TextValue(text) | Kind::StringValue(text)) = &value.kind { Some(text) } else { None }
+}
+
+/// The value of the keyword `key` in a map.
+pub(crate) fn get<'a>(map: &'a Value, key: &str) -> Option<&'a Value> {
+    let Some(Kind::MapValue(map)) = &map.kind else { return None };
+    map.values.get(map.keys.iter().position(|it| name(it) == key)?)
+}
+
+/// Whether two values are equal, although one can have a reference as a number, and a tuple as a vector.
+pub(crate) fn is_same(x: Option<&Value>, y: Option<&Value>) -> bool {
+    let text = |value: Option<&Value>| Some(to_edn(value?).ok()?.to_string());
+    text(x) == text(y)
+}
+
+/// The forms of data that [`data`] has made.
+pub(crate) fn of_data(data: Option<&TransactionData>) -> &[Value] {
+    if let Some(Data::Forms(list)) = data.and_then(|it| it.data.as_ref()) { &list.values } else { &[] }
 }
 
 /// Calls `replace` with `value` and, unless it returns a replacement, with the values within it.

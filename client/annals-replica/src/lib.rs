@@ -6,8 +6,8 @@
 //!
 //! From lowest to highest, the layers are [`v1`] (the interface and the stored format), `forms` (transaction data),
 //! `lineage` (the server's history), `confirmed` (what the server has sent), `history`, `queue` (pending transactions),
-//! `rejections`, `ids` (provisional ids), `prediction`, `checks` (conflicts), `resolution`, `drafts`, `local` (local
-//! subscriptions), `journal` (store writes), `connection` and `replica`.
+//! `rejections`, `ids` (provisional ids), `prediction`, `checks` (conflicts), `resolution`, `drafts`, `merging` and
+//! `description` (of rejections), `local` (local subscriptions), `journal` (store writes), `connection` and `replica`.
 //! [`Follower`] shares `local`, and reads a published store instead of a server.
 //!
 //! This crate is internal to Annals: its items can change in any release.
@@ -16,6 +16,7 @@ mod checks;
 mod components;
 mod confirmed;
 mod connection;
+mod description;
 mod drafts;
 mod follower;
 mod forms;
@@ -24,6 +25,7 @@ mod ids;
 mod journal;
 mod lineage;
 mod local;
+mod merging;
 mod prediction;
 mod queue;
 mod rejections;

@@ -83,9 +83,24 @@ impl Entry {
     /// Whether its entity ids are known to mean the same in `confirmed`. If not, only the server can tell.
     pub(crate) fn fits(&self, confirmed: &Confirmed) -> bool {
         let (stored, is_here) = (&self.stored, self.belongs_to(&confirmed.incarnation()));
+        let organizations = self.organization().zip(confirmed.lineage.organization.as_deref());
+        if organizations.is_some_and(|(own, current)| own != current) {
+            return false;
+        }
         stored.incarnation.is_empty()
             || (is_here && stored.is_independent && self.dependencies.is_empty())
             || (stored.era == confirmed.lineage.era && (is_here || !stored.made_on.is_empty()))
+    }
+
+    /// Whether it may be sent with a JWT of `organization`. If it was made on data whose organization was not known, that
+    /// could be any.
+    pub(crate) fn is_for(&self, organization: &str) -> bool {
+        let is_unbound = organization.is_empty() || self.stored.incarnation.is_empty();
+        self.organization().map_or(is_unbound, |own| own == organization)
+    }
+
+    fn organization(&self) -> Option<&str> {
+        self.stored.intent.as_ref()?.organization.as_deref()
     }
 
     /// Whether its checks may have values that the excision at `excised_t` has removed.
@@ -234,6 +249,11 @@ pub(crate) fn forget_reason(outcome: &mut LiveOutcome) {
 pub(crate) fn deleted() -> Error {
     Error::new(Code::DbNotFound, "the transaction was made for a database that has been deleted")
         .hint("the database was recreated, or restored to an earlier state; apply the change again if it is still wanted")
+}
+
+pub(crate) fn other_organization() -> Error {
+    Error::new(Code::Config, "the transaction was not made for the organization of the token, and is not sent")
+        .hint("an earlier attempt may have been committed; pass the option organization, which gives each one its own queue")
 }
 
 /// The tempids of a committed transaction; none for a rejected one.

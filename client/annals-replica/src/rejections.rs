@@ -1,6 +1,6 @@
 //! The rejected transactions, which the records keep until the application dismisses or resolves them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use annals_db::Db;
 use annals_wire::v1::live_outcome::Outcome;
@@ -17,24 +17,28 @@ const MAX_REJECTIONS: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct Rejections {
     all: VecDeque<Settled>,
-    /// The ids of those that the driver has.
-    reported: BTreeSet<Bytes>,
-    /// Whether those have details that are now erased.
+    /// Those that the driver has, as they were described to it.
+    reported: BTreeMap<Bytes, Settled>,
+    /// Whether one of those may have been replaced.
     is_outdated: bool,
-    /// Whether the list, or the queue that may resolve some of it, has changed since the last report.
+    /// Whether the list, the queue that may resolve some of it, or the data has changed since the last report.
     pub(crate) has_changed: bool,
 }
 
 impl Rejections {
     pub(crate) fn apply(&mut self, record: &Record) {
         if record.is_snapshot {
-            self.is_outdated |=
-                self.all.iter().zip(&record.rejections).any(|(x, y)| id(x) == id(y) && x != y);
             self.clear();
         }
         self.has_changed |= !record.dismissed.is_empty() || !record.rejections.is_empty();
+        let mut added: BTreeMap<Bytes, &Settled> = record.rejections.iter().map(|it| (id(it), it)).collect();
+        for known in self.all.iter_mut().take_while(|_| !record.rejections.is_empty()) {
+            if let Some(changed) = added.remove(&id(known)) {
+                (*known, self.is_outdated) = (changed.clone(), true);
+            }
+        }
         // One record can have a rejection and the outcome of its resolution.
-        self.all.extend(record.rejections.iter().cloned());
+        self.all.extend(record.rejections.iter().filter(|it| added.contains_key(&id(it))).cloned());
         if !record.dismissed.is_empty() {
             let dismissed: BTreeSet<&Bytes> = record.dismissed.iter().collect();
             self.all.retain(|rejection| !dismissed.contains(&id(rejection)));
@@ -44,7 +48,7 @@ impl Rejections {
 
     pub(crate) fn clear(&mut self) {
         self.all.clear();
-        self.has_changed = true;
+        (self.is_outdated, self.has_changed) = (true, true);
     }
 
     pub(crate) fn all(&self) -> Vec<Settled> {
@@ -60,23 +64,49 @@ impl Rejections {
         (self.is_outdated, self.has_changed) = (true, true);
     }
 
-    /// Adds the changes since the last report to `output`. A rejection is hidden while `queue` has its resolution.
-    pub(crate) fn report(&mut self, queue: &Queue, output: &mut Output) {
+    /// Notes that local results have changed, which conflicts follow.
+    pub(crate) fn follow_data(&mut self) {
+        self.has_changed |= self.all.iter().any(has_checks);
+    }
+
+    /// Those that the application sees. A rejection is hidden while `queue` has its resolution.
+    pub(crate) fn listed<'a>(&'a self, queue: &'a Queue) -> impl Iterator<Item = &'a Settled> {
+        let resolved = queue.entries.iter().map(|entry| &entry.stored.resolves);
+        let resolved: BTreeSet<&Bytes> = resolved.filter(|id| !id.is_empty()).collect();
+        self.all.iter().filter(move |rejection| !resolved.contains(&id(rejection)))
+    }
+
+    /// Adds the changes since the last report to `output`.
+    pub(crate) fn report(
+        &mut self,
+        queue: &Queue,
+        mut describe: impl FnMut(Settled) -> Settled,
+        output: &mut Output,
+    ) {
         if !std::mem::take(&mut self.has_changed) || (self.all.is_empty() && self.reported.is_empty()) {
             return;
         }
-        if std::mem::take(&mut self.is_outdated) {
-            output.dismissed.extend(std::mem::take(&mut self.reported));
+        let is_outdated = std::mem::take(&mut self.is_outdated);
+        let (mut old, mut reported) = (std::mem::take(&mut self.reported), BTreeMap::new());
+        for rejection in self.listed(queue) {
+            let current = match old.remove(&id(rejection)) {
+                Some(known) if !is_outdated && !has_checks(rejection) => known,
+                known => {
+                    let current = describe(rejection.clone());
+                    output.rejections.extend((known.as_ref() != Some(&current)).then(|| current.clone()));
+                    current
+                }
+            };
+            reported.insert(id(rejection), current);
         }
-        let resolved: BTreeSet<&Bytes> = queue.entries.iter().map(|entry| &entry.stored.resolves).collect();
-        let mut old = std::mem::take(&mut self.reported);
-        for rejection in self.all.iter().filter(|rejection| !resolved.contains(&id(rejection))) {
-            if self.reported.insert(id(rejection)) && !old.remove(&id(rejection)) {
-                output.rejections.push(rejection.clone());
-            }
-        }
-        output.dismissed.extend(old);
+        self.reported = reported;
+        output.dismissed.extend(old.into_keys());
     }
+}
+
+/// Whether `rejection` has, or has had, conflicts, or can get some as the edit of a draft.
+pub(crate) fn has_checks(rejection: &Settled) -> bool {
+    rejection.checks.is_some() || !rejection.conflicts.is_empty()
 }
 
 /// Erases the values that the checks of `rejection` have compared. Its conflicts get their values from `db`.

@@ -1,10 +1,11 @@
 //! The state machine. After each input, it sends what has become possible, replays the queue if the confirmed data or
 //! the order has changed, and updates the local subscriptions.
 //!
-//! [`sync`] handles the connection and the store, [`writes`] the transactions of the application, and [`reads`] its
-//! queries.
+//! [`sync`] handles the connection and the store, [`writes`] the transactions of the application, [`rejected`] those
+//! that have failed, and [`reads`] its queries.
 
 mod reads;
+mod rejected;
 mod sync;
 mod writes;
 
@@ -56,6 +57,8 @@ struct Link {
     /// The scopes to keep, once the driver has named them.
     held: Option<BTreeSet<Bytes>>,
     doubt: Doubt,
+    /// That of the latest JWT, if the driver has named it.
+    organization: Option<String>,
 }
 
 /// The work on one input.
@@ -110,7 +113,7 @@ impl Replica {
         for error in [handled, self.synchronize(), self.refresh()].into_iter().filter_map(Result::err) {
             self.report(&error);
         }
-        self.rejections.report(&self.queue, &mut self.step.output);
+        self.report_rejections();
         let status = Some(self.current_status());
         if self.status != status {
             self.status.clone_from(&status);
@@ -137,11 +140,13 @@ impl Replica {
             Command::Written(number) => self.journal.written(number),
             Command::Want(scopes) => self.wanted = keys(&scopes).collect(),
             Command::Hold(scopes) => self.hold(keys(&scopes).chain([schema_scope()]).collect())?,
-            Command::Connected(_) => self.connect(),
+            Command::Organization(organization) => self.set_organization(organization),
+            Command::Connected(_) => self.connect()?,
             Command::Received(response) => self.receive(response)?,
             Command::Disconnected(error) => self.disconnect(error)?,
             Command::Transact(transact) => self.transact(transact)?,
             Command::Withdraw(id) => self.withdraw(forms::tx_id(&id)?),
+            Command::Describe(rejection) => self.step.output.described = Some(self.describe(rejection)),
             Command::Draft(command) => self.draft(command)?,
             Command::Subscribe(read) => self.subscribe(read)?,
             Command::Unsubscribe(id) => self.views.unsubscribe(id),
@@ -235,6 +240,7 @@ impl Replica {
             pending: self.queue.entries.len() as u32,
             scopes,
             era: self.confirmed.lineage.era,
+            has_organization: self.confirmed.lineage.organization.as_ref().is_some_and(|it| !it.is_empty()),
         }
     }
 

@@ -9,17 +9,17 @@ use std::sync::Arc;
 
 use annals_db::REMOVE_COMPONENT;
 use annals_db::identify::{entid, keyword};
-use annals_db::{AttrId, Cardinality, Db, EntityId, Keyword};
+use annals_db::{Cardinality, Db, EntityId, Keyword};
 use annals_edn::{Edn, Node};
 use annals_wire::db::tx_data;
 use annals_wire::v1::{TransactionData, Value};
 use annals_wire::value::from_edn;
 
+use crate::checks::{Field, Shown};
 use crate::prediction::{Predictor, is_new};
+use crate::rejections::has_checks;
 use crate::v1::Settled;
 use crate::{Result, checks, forms};
-
-type Field = (EntityId, AttrId);
 
 /// The parts of a rejected transaction that a resolution keeps.
 #[derive(Default)]
@@ -27,6 +27,7 @@ pub(crate) struct Rest {
     pub(crate) forms: Vec<Value>,
     /// The checks of their fields, which still compare with the values that the user saw, and those of a draft.
     pub(crate) checks: Vec<Value>,
+    pub(crate) shown: Vec<Shown>,
 }
 
 /// Removes fields from the forms of one transaction.
@@ -44,9 +45,11 @@ struct Filter<'a> {
     deleted: BTreeSet<EntityId>,
     /// Whether there was a form that creates an entity or calls a function.
     has_others: bool,
+    /// Whether there was a form that calls a function or deletes an entity.
+    has_indivisible: bool,
 }
 
-/// The rest of `rejection` next to the forms `resolution`. Nothing remains of one without conflicts.
+/// The rest of `rejection` next to the forms `resolution`. Nothing remains of one that never had conflicts.
 ///
 /// # Errors
 /// If either is malformed.
@@ -56,22 +59,39 @@ pub(crate) fn rest(
     rejection: &Settled,
     resolution: &[Value],
 ) -> Result<Rest> {
-    let Some(data) = rejection.data.as_ref().filter(|_| !rejection.conflicts.is_empty()) else {
+    let Some(data) = rejection.data.as_ref().filter(|_| has_checks(rejection)) else {
         return Ok(Rest::default());
     };
     let (mut resolving, forms) = Filter::new(db, predictor, &forms::data(resolution.to_vec()))?;
     resolving.apply(forms);
-    let conflicts = rejection.conflicts.iter().filter_map(|conflict| {
-        let mine = conflict.mine.as_ref()?;
-        Some((EntityId(mine.entity), db.schema().attribute_of(&Keyword::new(mine.attribute.as_str()))?.id))
+    let shown = rejection.conflicts.iter().filter_map(|conflict| {
+        let field = checks::field_of(db, conflict)?;
+        Some(Shown { field, theirs: conflict.theirs.clone(), is_set: resolving.kept.contains(&field) })
     });
+    let shown: Vec<Shown> = shown.collect();
     let (mut filter, forms) = Filter::new(db, predictor, data)?;
-    filter.removed = resolving.kept.into_iter().chain(conflicts).collect();
+    filter.removed = resolving.kept.into_iter().chain(shown.iter().map(|it| it.field)).collect();
     (filter.removes_others, filter.deleted) = (resolving.has_others, resolving.deleted);
     let forms = filter.apply(forms).iter().map(from_edn).collect();
     let is_kept = |check: &&Value| checks::field(db, check).is_none_or(|field| filter.kept.contains(&field));
     let checks = rejection.checks.iter().flat_map(|checks| &checks.values).filter(is_kept).cloned().collect();
-    Ok(Rest { forms, checks })
+    Ok(Rest { forms, checks, shown })
+}
+
+/// The forms of `data` without the fields `removed`, or no forms if those would change nothing. Returns `None` if `data`
+/// calls a function or deletes an entity, because it cannot be divided then.
+pub(crate) fn without(
+    db: &Db,
+    predictor: &Predictor,
+    data: &TransactionData,
+    removed: BTreeSet<Field>,
+) -> Option<Vec<Value>> {
+    let (mut filter, forms) = Filter::new(db, predictor, data).ok()?;
+    filter.removed = removed;
+    let forms = filter.apply(forms);
+    let body = predictor.transact(db, &Edn::vector(forms.clone()), db.last_instant());
+    let has_effect = !body.is_ok_and(|body| body.datoms.iter().all(|datom| datom.e.as_t().is_some()));
+    (!filter.has_indivisible).then(|| forms.iter().filter(|_| has_effect).map(from_edn).collect())
 }
 
 impl<'a> Filter<'a> {
@@ -91,6 +111,7 @@ impl<'a> Filter<'a> {
             kept,
             deleted,
             has_others: false,
+            has_indivisible: false,
         };
         Ok((filter, forms.as_seq().unwrap_or_default().to_vec()))
     }
@@ -117,9 +138,13 @@ impl<'a> Filter<'a> {
                 let e = self.entity(e);
                 let is_kept = !self.sets_removed_field(form);
                 self.deleted.extend(e.filter(|_| is_kept));
+                self.has_indivisible = true;
                 is_kept
             }
-            _ => self.keeps_other() && !self.sets_removed_field(form),
+            _ => {
+                self.has_indivisible = true;
+                self.keeps_other() && !self.sets_removed_field(form)
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use annals_edn::{Code, Edn, Error, Keyword, read_one};
 use annals_replica::v1::draft_command::Command;
 use annals_replica::v1::input::Input;
-use annals_replica::v1::{self as protocol, DraftCommand, Empty};
+use annals_replica::v1::{self as protocol, DraftCommand, Edits, Empty};
 use annals_wire::v1;
 use annals_wire::value::{from_edn, to_edn};
 use bytes::Bytes;
@@ -40,8 +40,19 @@ impl Replica {
     /// # Errors
     /// If the replica does not have the draft.
     pub fn diff_draft(&self, name: &str) -> Result<Vec<Edit>> {
-        let output = self.with(|driver| driver.handle(input(name, Bytes::new(), Command::Diff(Empty {}))))?;
-        Ok(output.edits.into_iter().map(Edit::of).collect())
+        Ok(self.diff(name)?.into_iter().map(Edit::of).collect())
+    }
+
+    /// Queues the removal of `edits`, which are from [`Replica::diff_draft`], from a draft.
+    ///
+    /// # Errors
+    /// As [`Replica::diff_draft`] and [`Replica::transact`]; `CAS_FAILED` if the draft no longer has one of them.
+    pub fn remove_from_draft(&self, name: &str, edits: &[Edit]) -> Result<Pending> {
+        let current = self.diff(name)?;
+        // The state machine rejects an empty edit like any other that the draft does not have.
+        let find = |edit: &Edit| current.iter().find(|it| Edit::of((*it).clone()) == *edit).cloned();
+        let edits = edits.iter().map(|edit| find(edit).unwrap_or_default()).collect();
+        self.enqueue(|tx_id| input(name, tx_id, Command::Remove(Edits { edits })))
     }
 
     /// Queues one transaction that applies the edits of a draft and removes it. It is rejected if the draft or a value
@@ -59,6 +70,10 @@ impl Replica {
     /// As [`Replica::transact`].
     pub fn discard_draft(&self, name: &str) -> Result<Pending> {
         self.enqueue(|tx_id| input(name, tx_id, Command::Discard(Empty {})))
+    }
+
+    fn diff(&self, name: &str) -> Result<Vec<protocol::Edit>> {
+        Ok(self.with(|driver| driver.handle(input(name, Bytes::new(), Command::Diff(Empty {}))))?.edits)
     }
 }
 

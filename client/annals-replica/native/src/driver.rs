@@ -11,6 +11,7 @@ use annals_replica::v1::input::Input;
 use annals_replica::v1::{self as protocol, Empty, Output};
 use annals_transport::Backoff;
 use annals_wire::{decode_error, v1};
+use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::scope::Scopes;
@@ -39,6 +40,8 @@ pub(crate) struct Driver {
     pub(crate) waiters: HashMap<TxId, oneshot::Sender<Result<Report>>>,
     /// The rejections that the store keeps, oldest first.
     pub(crate) rejections: Vec<protocol::Settled>,
+    /// The conflicts of each rejection, as the application has last read them.
+    pub(crate) shown: HashMap<Bytes, Vec<protocol::Conflict>>,
     pub(crate) status: watch::Sender<Status>,
 }
 
@@ -94,6 +97,7 @@ impl Driver {
             last_subscription: 0,
             waiters: HashMap::new(),
             rejections: Vec::new(),
+            shown: HashMap::new(),
             status: watch::Sender::new(Status { last_error: contents.damage, ..Status::default() }),
         };
         driver.handle(Input::Start(options.settings(database)))?;

@@ -6,7 +6,7 @@ pub struct Input {
     pub now_ms: i64,
     #[prost(
         oneof = "input::Input",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub input: ::core::option::Option<input::Input>,
 }
@@ -69,6 +69,13 @@ pub mod input {
         /// The tab that writes the records is about to close. The output has a snapshot if they hold data that was removed.
         #[prost(message, tag = "20")]
         Closing(super::Empty),
+        /// The organization that the latest JWT names, or empty if it names none. It must precede the use of that JWT. A driver
+        /// does not send this if the store belongs to one organization anyway.
+        #[prost(string, tag = "21")]
+        Organization(::prost::alloc::string::String),
+        /// Requests `Output.described` for a rejection that only the driver has.
+        #[prost(message, tag = "22")]
+        Describe(super::Settled),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -136,9 +143,15 @@ pub struct Transact {
     #[prost(string, tag = "5")]
     pub draft: ::prost::alloc::string::String,
     /// If set, `data` resolves this rejection, which leaves the list of rejections. If that has conflicts, the transaction
-    /// also has those of its edits that neither conflict nor are replaced by `data`.
+    /// also has those of its edits that neither conflict nor are replaced by `data`. The conflicts must be those that the
+    /// application has shown, because the transaction is checked against them.
     #[prost(message, optional, tag = "6")]
     pub resolves: ::core::option::Option<Settled>,
+    /// See Intent. A resolution without a label has that of its rejection.
+    #[prost(string, tag = "7")]
+    pub label: ::prost::alloc::string::String,
+    #[prost(bool, tag = "8")]
+    pub has_handler: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Read {
@@ -159,7 +172,7 @@ pub struct DraftCommand {
     /// The id of the resulting transaction. Not used by `diff`.
     #[prost(bytes = "bytes", tag = "2")]
     pub tx_id: ::prost::bytes::Bytes,
-    #[prost(oneof = "draft_command::Command", tags = "3, 4, 5, 6")]
+    #[prost(oneof = "draft_command::Command", tags = "3, 4, 5, 6, 7")]
     pub command: ::core::option::Option<draft_command::Command>,
 }
 /// Nested message and enum types in `DraftCommand`.
@@ -177,7 +190,15 @@ pub mod draft_command {
         /// Requests `Output.edits`.
         #[prost(message, tag = "6")]
         Diff(super::Empty),
+        /// Removes these edits, which are from its diff.
+        #[prost(message, tag = "7")]
+        Remove(super::Edits),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Edits {
+    #[prost(message, repeated, tag = "1")]
+    pub edits: ::prost::alloc::vec::Vec<Edit>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Output {
@@ -219,7 +240,7 @@ pub struct Output {
     #[prost(message, optional, tag = "12")]
     pub report: ::core::option::Option<Report>,
     /// The changes of the list of rejections, which the store keeps until they are dismissed or resolved: first the ids
-    /// that leave it, and then the new ones, oldest first. A rejection whose details are erased is in both.
+    /// that leave it, and then the new ones, oldest first. One with a known id has changed, and keeps its position.
     #[prost(bytes = "bytes", repeated, tag = "13")]
     pub dismissed: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(message, repeated, tag = "14")]
@@ -227,6 +248,9 @@ pub struct Output {
     /// For `list_pending`: the queue, in order.
     #[prost(message, repeated, tag = "15")]
     pub pending: ::prost::alloc::vec::Vec<PendingWrite>,
+    /// For `describe`.
+    #[prost(message, optional, tag = "16")]
+    pub described: ::core::option::Option<Settled>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PendingWrite {
@@ -288,10 +312,11 @@ pub struct Settled {
     /// For a rejected transaction: its data, so that the application can offer it again.
     #[prost(message, optional, tag = "2")]
     pub data: ::core::option::Option<::annals_wire::v1::TransactionData>,
-    /// For a rejected transaction that was checked or commits a draft: the values that had changed.
+    /// For a rejected transaction that was checked or commits a draft: the values that had changed. In an output, `theirs`
+    /// is the current value, and an edit of a draft has its conflicts too.
     #[prost(message, repeated, tag = "3")]
     pub conflicts: ::prost::alloc::vec::Vec<Conflict>,
-    /// If it has conflicts: its checks, which a resolution keeps for the edits that it keeps.
+    /// If it has had conflicts, or edits a draft: its checks, which a resolution keeps for the edits that it keeps.
     #[prost(message, optional, tag = "4")]
     pub checks: ::core::option::Option<::annals_wire::v1::ValueList>,
     /// For a rejected transaction: the history to which the entity ids in its data belong.
@@ -299,6 +324,57 @@ pub struct Settled {
     pub made_on: ::prost::alloc::vec::Vec<::annals_wire::v1::HistoryPoint>,
     #[prost(uint32, tag = "6")]
     pub era: u32,
+    /// For a rejected transaction.
+    #[prost(message, optional, tag = "7")]
+    pub intent: ::core::option::Option<Intent>,
+    /// If it was to commit a draft: the name.
+    #[prost(string, tag = "8")]
+    pub committed_draft: ::prost::alloc::string::String,
+    /// For a rejected transaction. It is not stored.
+    #[prost(message, optional, tag = "9")]
+    pub description: ::core::option::Option<Description>,
+}
+/// Stored: what a transaction passes on to its rejection.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Intent {
+    /// The application's name for it.
+    #[prost(string, tag = "1")]
+    pub label: ::prost::alloc::string::String,
+    /// Whether the application resolves its conflicts in code, so that they are not merged with others.
+    #[prost(bool, tag = "2")]
+    pub has_handler: bool,
+    /// The ids of the rejected transactions whose edits it has taken over.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub predecessors: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// See `Input.organization`. Unset if that was not known.
+    #[prost(string, optional, tag = "4")]
+    pub organization: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A rejection in the terms of the application.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Description {
+    /// A sentence for the user.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub edits: ::prost::alloc::vec::Vec<RejectedEdit>,
+    /// If it was to edit a draft: the name.
+    #[prost(string, tag = "3")]
+    pub edited_draft: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RejectedEdit {
+    /// An id if that is known, and otherwise a tempid or a lookup ref.
+    #[prost(message, optional, tag = "1")]
+    pub entity: ::core::option::Option<::annals_wire::v1::Value>,
+    /// Without the leading colon. Empty for the deletion of the entity.
+    #[prost(string, tag = "2")]
+    pub attribute: ::prost::alloc::string::String,
+    /// Unset if all values are retracted.
+    #[prost(message, optional, tag = "3")]
+    pub value: ::core::option::Option<::annals_wire::v1::Value>,
+    #[prost(bool, tag = "4")]
+    pub added: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Conflict {
@@ -348,6 +424,9 @@ pub struct Status {
     /// See `Lineage.era`. When it changes, the entity ids that the application has kept may name other entities.
     #[prost(uint32, tag = "5")]
     pub era: u32,
+    /// Whether the confirmed data belongs to an organization that a JWT has named.
+    #[prost(bool, tag = "6")]
+    pub has_organization: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScopeStatus {
@@ -462,7 +541,7 @@ pub struct Record {
     /// Unset if the replica has no data.
     #[prost(message, optional, tag = "6")]
     pub advance: ::core::option::Option<::annals_wire::v1::LiveAdvance>,
-    /// The new rejections. In a snapshot: all of them.
+    /// The new and the changed rejections. In a snapshot: all of them.
     #[prost(message, repeated, tag = "7")]
     pub rejections: ::prost::alloc::vec::Vec<Settled>,
     /// The ids of the rejections that are removed.
@@ -478,7 +557,7 @@ pub struct Record {
 /// Stored: the history to which the confirmed data belongs.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Lineage {
-    /// The number of times that the replica has found the server to have another history.
+    /// The number of times that the replica has found the server to have another history, or the user another organization.
     #[prost(uint32, tag = "1")]
     pub era: u32,
     /// Oldest first.
@@ -487,6 +566,9 @@ pub struct Lineage {
     /// If the data was dropped: the point of its basis.
     #[prost(message, optional, tag = "3")]
     pub dropped_at: ::core::option::Option<::annals_wire::v1::HistoryPoint>,
+    /// See `Input.organization`. Unset if that was not known.
+    #[prost(string, optional, tag = "4")]
+    pub organization: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Stored: a point at which all entities up to a counter had been created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -543,6 +625,8 @@ pub struct QueueEntry {
     /// If it has checks: the latest excision in the data that they were made from.
     #[prost(uint64, tag = "12")]
     pub excised_t: u64,
+    #[prost(message, optional, tag = "13")]
+    pub intent: ::core::option::Option<Intent>,
 }
 /// Stored: the edits that a draft must have at a revision that is not yet committed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

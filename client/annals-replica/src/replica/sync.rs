@@ -48,6 +48,7 @@ impl Replica {
                 self.discard(&cause);
             }
         }
+        self.leave_other_organization();
         // Another owner may have loaded further scopes, which would fall behind without a subscription.
         self.link.held.iter_mut().for_each(|held| held.extend(self.confirmed.scopes.keys().cloned()));
         if read.is_whole {
@@ -110,12 +111,45 @@ impl Replica {
         Record { format: FORMAT, advance: self.confirmed.advance.clone(), ..Record::default() }
     }
 
+    pub(super) fn set_organization(&mut self, organization: String) {
+        if self.link.organization.replace(organization.clone()) != Some(organization) {
+            self.reconnect();
+            self.leave_other_organization();
+        }
+    }
+
+    /// Drops the confirmed data if it belongs to another organization than the JWT.
+    fn leave_other_organization(&mut self) {
+        let (organization, old) = (self.link.organization.clone(), &self.confirmed.lineage);
+        if organization.is_some() && old.organization.is_some() && organization != old.organization {
+            self.start_era(None, organization);
+            self.forget_reasons();
+            self.journal.needs_snapshot = true;
+        }
+    }
+
+    /// Drops the confirmed data, whose entity ids have lost their meaning.
+    fn start_era(&mut self, advance: Option<wire::LiveAdvance>, organization: Option<String>) {
+        self.keep_held();
+        let era = self.confirmed.lineage.era.wrapping_add(1);
+        self.confirmed = Confirmed::new(advance, Lineage { era, organization, ..Lineage::default() });
+        self.rebase(None);
+        self.history.follow(None);
+    }
+
     /// The settings are a request of their own. The server then sends heartbeats, however long the next one takes.
-    pub(super) fn connect(&mut self) {
+    pub(super) fn connect(&mut self) -> Result<()> {
         let Replica { link, confirmed, queue, step, .. } = self;
-        let (connection, open) = Connection::open(&link.database, confirmed, queue, link.doubt, step.now_ms);
+        let (mut connection, open) =
+            Connection::open(&link.database, confirmed, queue, link.doubt, step.now_ms);
+        connection.organization.clone_from(&link.organization);
         link.connection = Some(connection);
         step.output.requests.push(wire::LiveRequest { open: Some(open), ..Default::default() });
+        if link.organization.is_none() || confirmed.lineage.organization.is_some() {
+            return Ok(());
+        }
+        confirmed.lineage.organization.clone_from(&link.organization);
+        self.write_snapshot(Vec::new())
     }
 
     /// Sends the subscriptions and transactions that the connection does not have yet.
@@ -200,13 +234,7 @@ impl Replica {
             Some(own) if !advance.fingerprint.is_empty() && own.basis_t > 0 => {
                 own.incarnation = advance.incarnation
             }
-            _ => {
-                self.keep_held();
-                let era = self.confirmed.lineage.era.wrapping_add(1);
-                self.confirmed = Confirmed::new(Some(advance), Lineage { era, ..Lineage::default() });
-                self.rebase(None);
-                self.history.follow(None);
-            }
+            _ => self.start_era(Some(advance), self.confirmed.lineage.organization.clone()),
         }
         self.history.follow(self.confirmed.advance.as_ref());
         self.write_snapshot(Vec::new())
@@ -288,6 +316,7 @@ impl Replica {
         rejections
             .rejections
             .extend(self.step.output.settled[first..].iter().filter(|it| is_rejection(it)).cloned());
+        self.merge_rejections(&mut rejections);
         [record, &rejections].into_iter().for_each(|record| self.rejections.apply(record));
         if is_excised {
             self.forget_reasons();

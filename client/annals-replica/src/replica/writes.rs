@@ -1,24 +1,22 @@
-//! The transactions of the application: they are predicted, queued, and reported when they settle.
+//! The transactions of the application: they are predicted, checked and queued.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_db::{EntityId, TxBody};
 use annals_edn::{Code, Error};
-use annals_wire::v1::live_outcome::Outcome;
-use annals_wire::v1::transaction_data::Data;
-use annals_wire::{Message, decode_error, encode_error, v1 as wire};
+use annals_wire::{Message, encode_error, v1 as wire};
 
 use super::Replica;
+use crate::checks::Shown;
 use crate::components::Replacements;
-use crate::drafts::{self, Draft};
+use crate::drafts::{self, Draft, Revision};
 use crate::ids::DRAFTS;
 use crate::lineage::{counter_of, entities_in};
-use crate::queue::{Entry, deleted};
-use crate::resolution::{self, Rest};
+use crate::queue::Entry;
 use crate::v1::draft_command::Command;
-use crate::v1::{DraftCommand, FORMAT, PendingWrite, QueueEntry, Queued, Settled, Transact};
-use crate::{Result, checks, forms, rejections};
+use crate::v1::{DraftCommand, FORMAT, Intent, PendingWrite, QueueEntry, Queued, Transact};
+use crate::{Result, checks, forms};
 
 /// The maximum size of a transaction. A larger one would not fit into a request, and would block the queue.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
@@ -27,59 +25,46 @@ const MAX_PENDING: usize = 10_000;
 
 /// How an entry is checked.
 #[derive(Default)]
-struct Checks {
+pub(super) struct Checks {
     /// Whether the values that its prediction replaces are checked.
-    of_prediction: bool,
+    pub(super) of_prediction: bool,
     /// Those of a rejected transaction, which take precedence.
-    inherited: Vec<wire::Value>,
+    pub(super) inherited: Vec<wire::Value>,
+    /// The conflicts that it resolves.
+    pub(super) shown: Vec<Shown>,
 }
 
 impl Replica {
-    pub(super) fn transact(&mut self, transact: Transact) -> Result<()> {
-        let Transact { tx_id, data, strong, checked, draft, resolves } = transact;
-        let id = forms::tx_id(&tx_id)?;
-        if let Some(rejection) = resolves {
-            return self.resolve(id, rejection, data, (strong, checked));
+    pub(super) fn transact(&mut self, mut transact: Transact) -> Result<()> {
+        if let Some(rejection) = transact.resolves.take() {
+            return self.resolve(&rejection, transact);
         }
-        let mut forms = forms::parse(data)?;
+        let Transact { tx_id, data, strong, checked, draft, label, has_handler, .. } = transact;
+        let (id, forms) = (forms::tx_id(&tx_id)?, forms::parse(data)?);
+        let intent = Some(Intent { label, has_handler, ..Intent::default() });
         if draft.is_empty() {
-            let checks = Checks { of_prediction: checked, inherited: Vec::new() };
-            return self.enqueue(id, entry_of(forms, strong), checks);
+            let checks = Checks { of_prediction: checked, ..Checks::default() };
+            return self.enqueue(id, QueueEntry { intent, ..entry_of(forms, strong) }, checks);
         }
-        let draft = Draft::read(&self.prediction.db, &draft)?;
-        let (view, _) = draft.view(&self.prediction.db, &mut self.predictor)?;
-        forms.iter_mut().for_each(|form| self.predictor.make_current(form));
-        // The tempids of different transactions must not meet in the draft.
-        let name = |tempid: &Arc<str>| (DRAFTS, format!("{id:032x}/{tempid}").into());
-        let body = self.predictor.evaluate(&view, forms.clone(), self.step.now_ms, name)?;
-        let replacements = Replacements::of(&view, &self.predictor, forms, &body)?;
-        let forms = draft.extend(&view, &body, &replacements, id, &self.predictor.ids)?;
-        self.enqueue(id, entry_of(forms, strong), Checks::default())?;
-        self.step.output.queued.iter_mut().for_each(|queued| queued.tempids = tempids(&body));
+        let (revision, tempids) = self.revise(&Draft::read(&self.prediction.db, &draft)?, id, forms)?;
+        self.enqueue(id, QueueEntry { intent, strong, ..revision.entry(id)? }, Checks::default())?;
+        self.step.output.queued.iter_mut().for_each(|queued| queued.tempids.clone_from(&tempids));
         Ok(())
     }
 
-    fn resolve(
+    /// The effects of the transaction `id` on the view of `draft`, and the ids of its tempids.
+    pub(super) fn revise(
         &mut self,
+        draft: &Draft<'_>,
         id: u128,
-        rejection: Settled,
-        data: Option<wire::TransactionData>,
-        (strong, checked): (bool, bool),
-    ) -> Result<()> {
-        let mut resolution = forms::parse_with_prefix(data, &format!("annals/{id:x}/"))?;
-        resolution.iter_mut().for_each(|form| self.predictor.make_current(form));
-        let Rest { mut forms, checks } =
-            resolution::rest(&self.prediction.db, &self.predictor, &rejection, &resolution)?;
-        forms.extend(resolution);
-        let (resolves, old) = (rejections::id(&rejection), entities_of(&rejection));
-        let mut entry = QueueEntry { resolves, ..entry_of(forms, strong) };
-        if !entities_in(&mut entry.forms.get_or_insert_default().values).is_disjoint(&old) {
-            (entry.made_on, entry.era) = (rejection.made_on, rejection.era);
-        }
-        let checks = Checks { of_prediction: checked, inherited: checks };
-        self.enqueue(id, entry, checks)?;
-        self.rejections.has_changed = true;
-        Ok(())
+        mut forms: Vec<wire::Value>,
+    ) -> Result<(Revision, Vec<wire::Tempid>)> {
+        let (view, _) = draft.view(&self.prediction.db, &mut self.predictor)?;
+        forms.iter_mut().for_each(|form| self.predictor.make_current(form));
+        let name = |tempid: &Arc<str>| (DRAFTS, format!("{}{tempid}", drafts::tempid_prefix(id)).into());
+        let body = self.predictor.evaluate(&view, forms.clone(), self.step.now_ms, name)?;
+        let replacements = Replacements::of(&view, &self.predictor, forms, &body)?;
+        Ok((draft.extend(&view, &body, &replacements, &self.predictor.ids)?, tempids(&body)))
     }
 
     pub(super) fn draft(&mut self, DraftCommand { name, tx_id, command }: DraftCommand) -> Result<()> {
@@ -90,6 +75,10 @@ impl Replica {
             }
             Some(Command::Commit(_)) => Draft::read(db, &name)?.commit(db, &self.queue),
             Some(Command::Discard(_)) => entry_of(drafts::discard(&name), false),
+            Some(Command::Remove(removed)) => {
+                let revision = Draft::read(db, &name)?.remove(db, &removed.edits, &mut self.predictor)?;
+                revision.entry(forms::tx_id(&tx_id)?)?
+            }
             Some(Command::Diff(_)) => {
                 self.step.output.edits = Draft::read(db, &name)?.diff(db, &mut self.predictor.ids);
                 return Ok(());
@@ -99,7 +88,7 @@ impl Replica {
         self.enqueue(forms::tx_id(&tx_id)?, entry, Checks::default())
     }
 
-    fn enqueue(&mut self, id: u128, mut stored: QueueEntry, checks: Checks) -> Result<()> {
+    pub(super) fn enqueue(&mut self, id: u128, mut stored: QueueEntry, checks: Checks) -> Result<()> {
         if id == DRAFTS || self.queue.contains(id) || self.queue.outcome(id).is_some() {
             return Err(Error::new(Code::TransactionIdReused, "another transaction has this id"));
         }
@@ -116,11 +105,12 @@ impl Replica {
         // A resolution may have the ids, and so the points and the era, of its rejection.
         let era = if stored.made_on.is_empty() { self.confirmed.lineage.era } else { stored.era };
         let checked = checks.of_prediction;
+        stored.intent = self.with_organization(stored.intent.take().unwrap_or_default());
         let entry = Entry::new(QueueEntry { format: FORMAT, tx_id, incarnation, era, ..stored })?;
         let predicted =
             (checked || !strong).then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
         let body = predicted.clone().filter(|_| checked).transpose()?;
-        let entry = Entry::new(self.anchored(self.with_checks(entry, body.as_deref(), checks.inherited)?))?;
+        let entry = Entry::new(self.anchored(self.with_checks(entry, body.as_deref(), checks)?))?;
         let mut queued = Queued { entry: entry.stored.encode_to_vec().into(), ..Queued::default() };
         if queued.entry.len() > MAX_ENTRY_BYTES {
             let message =
@@ -131,7 +121,8 @@ impl Replica {
         }
         match predicted.filter(|_| !strong) {
             Some(_) if !entry.fits(&self.confirmed) => {
-                let message = "the transaction names entities from before the database was restored";
+                let message =
+                    "the transaction was made before a restore of the database, or for another organization";
                 queued.unpredicted = encode_error(&Error::new(Code::Diverged, message));
             }
             Some(Ok(body)) => {
@@ -143,8 +134,16 @@ impl Replica {
             None => {}
         }
         self.queue.entries.push_back(entry);
+        self.rejections.follow_data();
         self.step.output.queued = Some(queued);
         Ok(())
+    }
+
+    /// `intent` with the current organization, unless it has one. An empty intent is not stored.
+    fn with_organization(&self, mut intent: Intent) -> Option<Intent> {
+        let current = self.link.organization.as_ref().or(self.confirmed.lineage.organization.as_ref());
+        intent.organization = intent.organization.or_else(|| current.cloned());
+        (intent != Intent::default()).then_some(intent)
     }
 
     /// `entry` with the forms `inherited`, and those that check the other values that `body`, its prediction, replaces
@@ -153,7 +152,7 @@ impl Replica {
         &self,
         entry: Entry,
         body: Option<&TxBody>,
-        inherited: Vec<wire::Value>,
+        Checks { inherited, shown, .. }: Checks,
     ) -> Result<QueueEntry> {
         let db = &self.prediction.db;
         let mut checks = Vec::new();
@@ -161,6 +160,7 @@ impl Replica {
             let forms = self.prediction.forms_of(&entry, &self.queue)?;
             let replacements = Replacements::of(db, &self.predictor, forms, body)?;
             checks = checks::of_prediction(db, body, &replacements, &self.predictor.ids);
+            shown.into_iter().for_each(|conflict| conflict.enforce(db, body, &mut checks));
         }
         let mut entry = entry.stored;
         let fields: BTreeSet<_> = inherited.iter().map(|check| checks::field(db, check)).collect();
@@ -182,7 +182,7 @@ impl Replica {
         entry
     }
 
-    fn point_with(&self, entities: &BTreeSet<EntityId>) -> Option<wire::HistoryPoint> {
+    pub(super) fn point_with(&self, entities: &BTreeSet<EntityId>) -> Option<wire::HistoryPoint> {
         // Attributes and transactions have counters of their own.
         let newest = entities.iter().map(|e| counter_of(*e).unwrap_or(u64::MAX)).max();
         self.confirmed.lineage.point_with(newest.unwrap_or(0)).or_else(|| self.confirmed.point())
@@ -205,73 +205,10 @@ impl Replica {
             self.rebase(Some(Vec::new()));
         }
     }
-
-    /// The report of an entry that has left the queue with `outcome`.
-    pub(super) fn settled(&self, entry: &Entry, outcome: &wire::LiveOutcome) -> Settled {
-        let mut settled = Settled { outcome: Some(outcome.clone()), ..Settled::default() };
-        let Some(Outcome::Rejected(status)) = settled.outcome.as_mut().and_then(|it| it.outcome.as_mut())
-        else {
-            return settled;
-        };
-        let resolved = entry.resolved(|tx, name| self.queue.committed_id(tx, name));
-        let mut forms = resolved.unwrap_or_else(|_| entry.forms().to_vec());
-        let added = forms.split_off(forms.len().saturating_sub(entry.stored.checks as usize));
-        let (incarnation, fits) = (self.confirmed.incarnation(), entry.fits(&self.confirmed));
-        let code = decode_error(status.clone()).code();
-        // The server does not keep the reason for a rejection, so a resent entry gets `TX_ID_REUSED` instead.
-        let has_diverged = code == Code::Diverged || (code == Code::TransactionIdReused && !fits);
-        // Unless its ids are from this history, they would show the values of unrelated entities.
-        let (is_here, is_evaluated) = match code {
-            Code::CasFailed | Code::DatomsConflict | Code::CallConflict | Code::RevertConflict => {
-                (true, entry.stored.draft.is_none())
-            }
-            _ if has_diverged && !entry.belongs_to(&incarnation) => {
-                *status = encode_error(&deleted());
-                (false, false)
-            }
-            Code::Diverged | Code::DbNotFound => (false, false),
-            _ => (fits, false),
-        };
-        let conflicts =
-            added.iter().filter(|_| is_here).filter_map(|form| checks::conflict(self.confirmed.db(), form));
-        settled.conflicts = conflicts.collect();
-        checks::translate(status, &settled.conflicts);
-        settled.data = Some(forms::data(forms));
-        settled.checks = (!settled.conflicts.is_empty()).then_some(wire::ValueList { values: added });
-        if entry.predates_excision(self.confirmed.excised_t()) {
-            rejections::forget_values(self.confirmed.db(), &mut settled);
-        }
-        settled.made_on = self.queue.points_for(entry, &incarnation);
-        settled.era = if is_evaluated { self.confirmed.lineage.era } else { entry.stored.era };
-        if entry.is_unmarked() && !fits {
-            settled.made_on.push(wire::HistoryPoint { t: u64::MAX, ..Default::default() });
-        } else if entry.is_unmarked() || !settled.conflicts.is_empty() {
-            // The other users' values can be newer entities.
-            settled.made_on.extend(self.point_with(&entities_of(&settled)));
-        }
-        settled
-    }
 }
 
-fn entry_of(values: Vec<wire::Value>, strong: bool) -> QueueEntry {
+pub(super) fn entry_of(values: Vec<wire::Value>, strong: bool) -> QueueEntry {
     QueueEntry { forms: Some(wire::ValueList { values }), strong, ..QueueEntry::default() }
-}
-
-/// The entities that the application can have from a rejection.
-fn entities_of(rejection: &Settled) -> BTreeSet<EntityId> {
-    let data = rejection.data.clone().and_then(|data| data.data);
-    let mut forms = if let Some(Data::Forms(list)) = data { list.values } else { Vec::new() };
-    forms.extend(rejection.checks.iter().flat_map(|checks| checks.values.clone()));
-    for conflict in &rejection.conflicts {
-        forms.extend(
-            conflict
-                .mine
-                .iter()
-                .map(|mine| forms::entity(EntityId(mine.entity)))
-                .chain(conflict.theirs.clone()),
-        );
-    }
-    entities_in(&mut forms)
 }
 
 fn tempids(body: &TxBody) -> Vec<wire::Tempid> {

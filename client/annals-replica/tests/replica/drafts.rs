@@ -3,11 +3,12 @@
 use annals_edn::{Code, Edn};
 use annals_replica::v1::draft_command::Command;
 use annals_replica::v1::input::Input;
-use annals_replica::v1::{DraftCommand, Empty, Read, Scopes, Settings, Transact};
+use annals_replica::v1::{DraftCommand, Edits, Empty, Read, Scopes, Settings, Settled, Transact};
 use annals_wire::value::from_edn;
 
 use crate::model::{
-    Server, TITLES, Tab, device, edit_text, offline, query, quoted, retitle, server_with_a_task,
+    Server, TITLES, Tab, conflict_texts, device, edit_text, edit_texts, offline, query, quoted, reason,
+    retitle, server_with_a_task,
 };
 
 const DRAFT_ENTITIES: &str = "[:find [?e ...] :where (or [?e :draft/name] [?e :draft.edit/key])]";
@@ -184,4 +185,196 @@ fn a_discarded_draft_leaves_nothing_even_after_a_late_edit() {
     assert_eq!(server.query(DRAFT_ENTITIES).to_string(), "[]");
     assert_eq!(two.rows(TITLES), quoted(["first"]));
     assert!(two.read(in_draft(TITLES)).error.is_some());
+}
+
+/// Resolves `shown` in the draft, or in the database if `draft` is empty. Without `data`, it repeats the edits.
+fn resolve(tab: &mut Tab, shown: Settled, data: Option<&str>, draft: &str) -> Vec<Option<Code>> {
+    let repeated = shown.data.clone();
+    let options =
+        Transact { resolves: Some(shown), draft: draft.to_owned(), checked: true, ..Transact::default() };
+    match data {
+        Some(data) => tab.transact(data, options).unwrap(),
+        None => tab.enqueue(|tx_id| Input::Transact(Transact { tx_id, data: repeated, ..options })).unwrap(),
+    };
+    tab.sync();
+    tab.take_outcomes()
+}
+
+/// Makes the edit `theirs` on one device, and then sends the edits `mine` that the other has made meanwhile.
+fn in_conflict(theirs: &str, mine: &[&str]) -> (Tab, Tab) {
+    let (_, mut one, mut two) = shared_draft();
+    edit(&mut one, theirs);
+    one.sync();
+    for data in mine {
+        edit(&mut two, data);
+    }
+    two.sync();
+    assert_eq!(two.take_outcomes(), vec![Some(Code::CasFailed); mine.len()]);
+    (one, two)
+}
+
+fn rank(rank: u32) -> String {
+    format!(r#"[{{:task/code "a" :task/rank {rank}}}]"#)
+}
+
+#[test]
+fn concurrent_edits_of_a_value_in_a_draft_have_one_conflict() {
+    let (_, two) = in_conflict(&retitle("theirs"), &[&retitle("one"), &retitle("two")]);
+    assert_eq!(conflict_texts(&two.rejections), [r#"task/title "planned" "two" "theirs""#]);
+    assert_eq!(reason(&two.rejections[0]), "Someone else has changed the same value.");
+    // The draft had no edit of this value.
+    let (_, mut two) = in_conflict(&rank(2), &[&rank(3), &rank(4)]);
+    assert_eq!(conflict_texts(&two.rejections), ["task/rank 1 4 2"]);
+    assert_eq!(diff(&mut two)[0], "task/rank 1 2");
+}
+
+#[test]
+fn concurrent_edits_of_different_values_and_of_sets_merge() {
+    let (_, mut one, mut two) = shared_draft();
+    edit(&mut one, r#"[{:task/code "a" :task/rank 2 :task/tags ["x"]}]"#);
+    edit(&mut two, r#"[{:task/code "a" :task/title "two" :task/tags ["x" "y"]}]"#);
+    one.sync();
+    two.sync();
+    assert_eq!((one.take_outcomes(), two.take_outcomes(), diff(&mut two).len()), (vec![None], vec![None], 4));
+}
+
+#[test]
+fn a_conflict_is_resolved_in_its_draft_with_the_edits_that_did_not_conflict() {
+    let mine = r#"[{:task/code "a" :task/title "mine" :task/rank 2}]"#;
+    for (data, title) in [(Some("[]"), "theirs"), (Some(&*retitle("merged")), "merged"), (None, "mine")] {
+        let (_, mut two) = in_conflict(&retitle("theirs"), &[mine]);
+        let shown = two.rejections[0].clone();
+        assert_eq!(resolve(&mut two, shown, data, "plan"), [None]);
+        assert_eq!(diff(&mut two), ["task/rank 1 2".to_owned(), format!(r#"task/title "first" "{title}""#)]);
+        assert_eq!((two.rows(TITLES), two.rejections.len()), (quoted(["first"]).into(), 0));
+    }
+}
+
+#[test]
+fn a_choice_in_a_draft_is_rejected_if_the_value_is_not_the_one_that_was_shown() {
+    for (data, mine) in [("[]", "theirs"), (&*retitle("mine"), "mine")] {
+        for has_arrived in [false, true] {
+            let (mut one, mut two) = in_conflict(&retitle("theirs"), &[&retitle("mine")]);
+            let shown = two.rejections[0].clone();
+            edit(&mut one, &retitle("newer"));
+            one.sync();
+            if has_arrived {
+                two.sync();
+                assert_eq!(conflict_texts(&two.rejections), [r#"task/title "planned" "mine" "newer""#]);
+            }
+            assert_eq!(resolve(&mut two, shown, Some(data), "plan"), [Some(Code::CasFailed)]);
+            assert_eq!(conflict_texts(&two.rejections), [format!(r#"task/title "theirs" "{mine}" "newer""#)]);
+        }
+    }
+}
+
+#[test]
+fn a_deletion_in_a_draft_is_kept_or_dropped_as_a_whole() {
+    for (data, edits) in [("[]", 1), (r#"[[:db/retract [:task/code "a"] :task/title]]"#, 4)] {
+        let (_, mut two) = in_conflict(&retitle("theirs"), &[r#"[[:db/retractEntity [:task/code "a"]]]"#]);
+        let shown = two.rejections[0].clone();
+        assert_eq!((resolve(&mut two, shown, Some(data), "plan"), diff(&mut two).len()), (vec![None], edits));
+    }
+}
+
+#[test]
+fn the_edits_of_a_draft_that_is_gone_are_handed_back_together() {
+    let (server, mut one, mut two) = shared_draft();
+    let task = edit(&mut two, r#"[{:db/id "task" :task/team "red" :task/title "added"}]"#);
+    edit(&mut two, &format!(r#"[[:db/add {task} :task/title "renamed"]]"#));
+    edit(&mut two, &retitle("late"));
+    run(&mut one, Command::Commit(Empty {}));
+    one.sync();
+    two.sync();
+    let mut two = offline(&server, &two.store.copy(), Settings::default());
+    let [shown] = &two.rejections.clone()[..] else { panic!("{:?}", two.rejections) };
+    assert_eq!(
+        edit_texts(shown),
+        [r#"+ task/team "red""#, r#"+ task/title "late""#, r#"+ task/title "renamed""#]
+    );
+    assert_eq!(reason(shown), "The draft has been committed or discarded in the meantime.");
+    assert_eq!(resolve(&mut two, shown.clone(), None, ""), [None]);
+    assert_eq!(two.rows(TITLES), quoted(["late", "renamed"]));
+}
+
+#[test]
+fn edits_that_are_handed_back_neither_overwrite_a_newer_value_nor_create_part_of_an_entity() {
+    let (server, mut one, mut two) = shared_draft();
+    edit(&mut one, r#"[{:task/team "red" :task/title "added"}]"#);
+    one.sync();
+    two.sync();
+    let task = two.read(in_draft(r#"[:find ?e :where [?e :task/title "added"]]"#)).rows.remove(0);
+    edit(
+        &mut two,
+        &format!(r#"[[:db/add {task} :task/title "part"] [:db/add [:task/code "a"] :task/title "late"]]"#),
+    );
+    run(&mut one, Command::Commit(Empty {}));
+    one.sync();
+    server.commit(&retitle("newer"));
+    two.sync();
+    two.take_outcomes();
+    let shown = two.rejections[0].clone();
+    assert_eq!(edit_texts(&shown), [r#"+ task/title "late""#, r#"+ task/title "part""#]);
+    assert_eq!(resolve(&mut two, shown, None, ""), [Some(Code::CasFailed)]);
+    assert_eq!(conflict_texts(&two.rejections), [r#"task/title "planned" "late" "newer""#]);
+    assert_eq!(edit_texts(&two.rejections[0]), [r#"+ task/title "late""#]);
+}
+
+fn remove(tab: &mut Tab, attribute: &str) -> Result<(), Code> {
+    let mut edits = tab.call(input(Default::default(), Command::Diff(Empty {}))).unwrap().edits;
+    edits.retain(|edit| edit.attribute == attribute);
+    tab.enqueue(|tx_id| input(tx_id, Command::Remove(Edits { edits })))
+        .map(drop)
+        .map_err(|error| error.code())
+}
+
+#[test]
+fn a_draft_is_committed_once_the_edit_of_a_deleted_entity_is_removed() {
+    let (server, mut one, _) = shared_draft();
+    edit(&mut one, r#"[{:task/team "red" :task/serial 7}]"#);
+    one.sync();
+    server.commit(r#"[[:db/retractEntity [:task/code "a"]]]"#);
+    for _ in 0..2 {
+        one.sync();
+        run(&mut one, Command::Commit(Empty {}));
+    }
+    one.sync();
+    assert_eq!(conflict_texts(&one.rejections), [r#"task/title "first" "planned" nil"#]);
+    one.take_outcomes();
+    remove(&mut one, "task/title").unwrap();
+    run(&mut one, Command::Commit(Empty {}));
+    one.sync();
+    assert_eq!(one.take_outcomes(), [None; 2]);
+    assert_eq!(one.rows("[:find ?serial :where [_ :task/serial ?serial]]"), ["7"]);
+}
+
+#[test]
+fn an_edit_that_is_removed_and_made_again_has_the_current_base() {
+    let (server, mut one, _) = shared_draft();
+    server.commit(&retitle("theirs"));
+    one.sync();
+    remove(&mut one, "task/title").unwrap();
+    edit(&mut one, &retitle("planned"));
+    assert_eq!(diff(&mut one), [r#"task/title "theirs" "planned""#]);
+}
+
+#[test]
+fn a_removal_does_not_remove_an_edit_that_it_has_not_seen() {
+    let (_, mut one, mut two) = shared_draft();
+    let edits = two.call(input(Default::default(), Command::Diff(Empty {}))).unwrap().edits;
+    remove(&mut two, "task/title").unwrap();
+    edit(&mut one, &retitle("newer"));
+    one.sync();
+    two.sync();
+    assert_eq!(two.take_outcomes(), [Some(Code::CasFailed)]);
+    let outdated = two.enqueue(|tx_id| input(tx_id, Command::Remove(Edits { edits })));
+    assert_eq!(outdated.unwrap_err().code(), Code::CasFailed);
+    assert_eq!(diff(&mut two), [r#"task/title "first" "newer""#]);
+}
+
+#[test]
+fn a_removal_does_not_leave_a_reference_to_nothing() {
+    let (_, mut one, _) = shared_draft();
+    edit(&mut one, r#"[{:task/code "a" :task/owner {:person/name "Cy"}}]"#);
+    assert_eq!(remove(&mut one, "person/name"), Err(Code::TempidNotAnEntity));
 }

@@ -4,12 +4,14 @@
 
 mod compatibility;
 mod components;
+mod conflicts;
 mod drafts;
 mod generated;
 mod history;
 mod lineage;
 mod model;
 mod network;
+mod organizations;
 mod records;
 mod rejections;
 mod results;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use annals_edn::{Code, Edn};
 use annals_replica::v1::input::Input;
-use annals_replica::v1::{Edit, Scopes, Settings};
+use annals_replica::v1::{Conflict, Edit, RejectedEdit, Scopes, Settings, Settled};
 use annals_wire::{decode_error, v1};
 use bytes::Bytes;
 
@@ -105,6 +105,28 @@ pub fn quoted<const N: usize>(texts: [&str; N]) -> [String; N] {
 /// An edit as `attribute base value`.
 pub fn edit_text(edit: &Edit) -> String {
     format!("{} {} {}", edit.attribute, value_text(&edit.base), value_text(&edit.value))
+}
+
+/// The conflicts of `rejections` as `attribute base mine theirs`, sorted.
+pub fn conflict_texts(rejections: &[Settled]) -> Vec<String> {
+    let text = |it: &Conflict| format!("{} {}", edit_text(it.mine.as_ref().unwrap()), value_text(&it.theirs));
+    let mut all: Vec<String> = rejections.iter().flat_map(|it| &it.conflicts).map(text).collect();
+    all.sort();
+    all
+}
+
+/// The edits of `rejection` as `+ attribute value` or `- attribute value`, sorted.
+pub fn edit_texts(rejection: &Settled) -> Vec<String> {
+    let text = |it: &RejectedEdit| {
+        format!("{} {} {}", if it.added { '+' } else { '-' }, it.attribute, value_text(&it.value))
+    };
+    let mut all: Vec<String> = rejection.description.as_ref().unwrap().edits.iter().map(text).collect();
+    all.sort();
+    all
+}
+
+pub fn reason(rejection: &Settled) -> &str {
+    &rejection.description.as_ref().unwrap().reason
 }
 
 pub fn value_text(value: &Option<v1::Value>) -> String {

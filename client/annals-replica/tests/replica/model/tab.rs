@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::store::{Cursor, basis_of};
 use super::stream::Stream;
-use super::{Server, Store, code, count, edit_text, row_text, value_text};
+use super::{Server, Store, code, conflict_texts, count, row_text};
 
 pub struct Tab {
     pub replica: Replica,
@@ -170,15 +170,9 @@ impl Tab {
         self.call(Input::Inspect(Empty {})).unwrap().report.expect("a report")
     }
 
-    /// The conflicts of the outcomes that were reported, as `attribute base mine theirs`, sorted.
+    /// The conflicts of the outcomes that were reported.
     pub fn conflicts(&self) -> Vec<String> {
-        let text = |it: &protocol::Conflict| {
-            format!("{} {}", edit_text(it.mine.as_ref().unwrap()), value_text(&it.theirs))
-        };
-        let mut all: Vec<String> =
-            self.reported.settled.iter().flat_map(|it| &it.conflicts).map(text).collect();
-        all.sort();
-        all
+        conflict_texts(&self.reported.settled)
     }
 
     /// Removes the outcomes that were reported: `None` for a commit, or the code of a rejection.
@@ -206,7 +200,13 @@ impl Tab {
             self.writes.extend(output.writes.drain(..).map(Write::Record));
         }
         self.rejections.retain(|it| !output.dismissed.contains(&it.outcome.as_ref().unwrap().tx_id));
-        self.rejections.append(&mut output.rejections);
+        for rejection in output.rejections.drain(..) {
+            let id = |it: &Settled| it.outcome.as_ref().unwrap().tx_id.clone();
+            match self.rejections.iter_mut().find(|known| id(known) == id(&rejection)) {
+                Some(known) => *known = rejection,
+                None => self.rejections.push(rejection),
+            }
+        }
         self.reported.settled.append(&mut output.settled);
         self.reported.aliases.append(&mut output.aliases);
         self.status = output.status.take().unwrap_or_else(|| self.status.clone());

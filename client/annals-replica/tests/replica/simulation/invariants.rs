@@ -223,9 +223,8 @@ fn references_reach_the_entities_that_were_meant(server: &Server) {
 fn all_tabs_equal_the_server(server: &Server, device: &mut Device, outcomes: &HashMap<Bytes, Option<Code>>) {
     let mut rejected: BTreeSet<Bytes> = device.store.0.borrow().appended.iter().cloned().collect();
     // A commit in a deleted database may have been reported, but not stored.
-    let is_kept =
-        |id: &Bytes| device.tabs[0].tab.rejections.iter().any(|it| it.outcome.as_ref().unwrap().tx_id == id);
-    rejected.retain(|id| is_kept(id) || outcomes[id].is_some_and(|code| code != Code::DbNotFound));
+    let kept = rejected_ids(&device.tabs[0].tab);
+    rejected.retain(|id| kept.contains(id) || outcomes[id].is_some_and(|code| code != Code::DbNotFound));
     let owner = device.tabs.iter().find(|observed| observed.tab.ownership.is_some()).unwrap();
     assert_eq!(owner.basis, (server.db().incarnation().0, server.basis()));
     let expected = union(server, owner, device.wanted().iter());
@@ -237,9 +236,15 @@ fn all_tabs_equal_the_server(server: &Server, device: &mut Device, outcomes: &Ha
         assert_eq!(tab.status.complete, tab.status.scopes.iter().all(|scope| scope.loaded));
         assert_eq!(datoms(tab, None).as_ref(), Some(&expected));
         assert_eq!(tab.report().digest, digest);
-        let ids = tab.rejections.iter().map(|it| it.outcome.as_ref().unwrap().tx_id.clone());
-        assert_eq!(ids.collect::<BTreeSet<_>>(), rejected, "rejections are kept");
+        assert_eq!(rejected_ids(tab), rejected, "rejections are kept");
     }
+}
+
+/// The transactions that the rejections of `tab` stand for, including those that were merged into them.
+fn rejected_ids(tab: &Tab) -> BTreeSet<Bytes> {
+    let own = tab.rejections.iter().map(|it| &it.outcome.as_ref().unwrap().tx_id);
+    let merged = tab.rejections.iter().flat_map(|it| &it.intent).flat_map(|intent| &intent.predecessors);
+    own.chain(merged).cloned().collect()
 }
 
 fn dropped_scopes_leave_memory_and_the_store(device: &mut Device) {

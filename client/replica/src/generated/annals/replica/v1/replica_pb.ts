@@ -21,7 +21,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/replica/v1/replica.proto.
  */
 export const file_annals_replica_v1_replica: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5hbHMvcmVwbGljYS92MS9yZXBsaWNhLnByb3RvEhFhbm5hbHMucmVwbGljYS52MSK6BgoFSW5wdXQSDgoGbm93X21zGAEgASgSEiwKBXN0YXJ0GAIgASgLMhsuYW5uYWxzLnJlcGxpY2EudjEuU2V0dGluZ3NIABIyCgpzdG9yZV9yZWFkGAMgASgLMhwuYW5uYWxzLnJlcGxpY2EudjEuU3RvcmVSZWFkSAASMgoOd3JpdGVfc25hcHNob3QYBCABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEikKBHdhbnQYBSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5TY29wZXNIABIpCgRob2xkGAYgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVzSAASLQoJY29ubmVjdGVkGAcgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIrCghyZWNlaXZlZBgIIAEoCzIXLmFubmFscy52MS5MaXZlUmVzcG9uc2VIABIWCgxkaXNjb25uZWN0ZWQYCSABKAxIABIvCgh0cmFuc2FjdBgKIAEoCzIbLmFubmFscy5yZXBsaWNhLnYxLlRyYW5zYWN0SAASEgoId2l0aGRyYXcYCyABKAxIABIsCglzdWJzY3JpYmUYDCABKAsyFy5hbm5hbHMucmVwbGljYS52MS5SZWFkSAASFQoLdW5zdWJzY3JpYmUYDSABKARIABInCgRyZWFkGA4gASgLMhcuYW5uYWxzLnJlcGxpY2EudjEuUmVhZEgAEjAKBWRyYWZ0GA8gASgLMh8uYW5uYWxzLnJlcGxpY2EudjEuRHJhZnRDb21tYW5kSAASKwoHaW5zcGVjdBgQIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASEQoHd3JpdHRlbhgRIAEoBEgAEjQKB2Rpc21pc3MYEiABKAsyIS5hbm5hbHMucmVwbGljYS52MS5UcmFuc2FjdGlvbklkc0gAEjAKDGxpc3RfcGVuZGluZxgTIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASKwoHY2xvc2luZxgUIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SABCBwoFaW5wdXQiHQoOVHJhbnNhY3Rpb25JZHMSCwoDaWRzGAEgAygMIgcKBUVtcHR5IpABCghTZXR0aW5ncxIQCghkYXRhYmFzZRgBIAEoCRIVCg1oaXN0b3J5X2NvdW50GAIgASgNEhIKCmhpc3RvcnlfbXMYAyABKAQSEQoJcHJpbmNpcGFsGAQgASgJEiAKBmNsYWltcxgFIAEoCzIQLmFubmFscy52MS5WYWx1ZRISCgpnZW5lcmF0aW9uGAYgASgNIj8KCVN0b3JlUmVhZBIQCghpc193aG9sZRgBIAEoCBIPCgdyZWNvcmRzGAIgAygMEg8KB2VudHJpZXMYAyADKAwiLgoGU2NvcGVzEiQKBnNjb3BlcxgBIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUioQEKCFRyYW5zYWN0Eg0KBXR4X2lkGAEgASgMEigKBGRhdGEYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEg4KBnN0cm9uZxgDIAEoCBIPCgdjaGVja2VkGAQgASgIEg0KBWRyYWZ0GAUgASgJEiwKCHJlc29sdmVzGAYgASgLMhouYW5uYWxzLnJlcGxpY2EudjEuU2V0dGxlZCJmCgRSZWFkEi0KDHN1YnNjcmlwdGlvbhgBIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24SDQoFZHJhZnQYAiABKAkSFAoHYXNfb2ZfdBgDIAEoBEgAiAEBQgoKCF9hc19vZl90It0BCgxEcmFmdENvbW1hbmQSDAoEbmFtZRgBIAEoCRINCgV0eF9pZBgCIAEoDBIiCgZjcmVhdGUYAyABKAsyEC5hbm5hbHMudjEuVmFsdWVIABIqCgZjb21taXQYBCABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEisKB2Rpc2NhcmQYBSABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEigKBGRpZmYYBiABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAQgkKB2NvbW1hbmQi2gQKBk91dHB1dBINCgVlcnJvchgBIAEoDBIoCghyZXF1ZXN0cxgCIAMoCzIWLmFubmFscy52MS5MaXZlUmVxdWVzdBIRCglyZWNvbm5lY3QYAyABKAgSLQoGd3JpdGVzGAQgAygLMh0uYW5uYWxzLnJlcGxpY2EudjEuU3RvcmVXcml0ZRIpCgZxdWV1ZWQYBSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5RdWV1ZWQSLwoHY2hhbmdlcxgGIAMoCzIeLmFubmFscy5yZXBsaWNhLnYxLkxvY2FsQ2hhbmdlEi4KBnJlc3VsdBgHIAEoCzIeLmFubmFscy5yZXBsaWNhLnYxLkxvY2FsQ2hhbmdlEisKB3NldHRsZWQYCCADKAsyGi5hbm5hbHMucmVwbGljYS52MS5TZXR0bGVkEikKB2FsaWFzZXMYCSADKAsyGC5hbm5hbHMucmVwbGljYS52MS5BbGlhcxIpCgZzdGF0dXMYCiABKAsyGS5hbm5hbHMucmVwbGljYS52MS5TdGF0dXMSJgoFZWRpdHMYCyADKAsyFy5hbm5hbHMucmVwbGljYS52MS5FZGl0EikKBnJlcG9ydBgMIAEoCzIZLmFubmFscy5yZXBsaWNhLnYxLlJlcG9ydBIRCglkaXNtaXNzZWQYDSADKAwSLgoKcmVqZWN0aW9ucxgOIAMoCzIaLmFubmFscy5yZXBsaWNhLnYxLlNldHRsZWQSMAoHcGVuZGluZxgPIAMoCzIfLmFubmFscy5yZXBsaWNhLnYxLlBlbmRpbmdXcml0ZSJaCgxQZW5kaW5nV3JpdGUSDQoFdHhfaWQYASABKAwSKAoEZGF0YRgCIAEoCzIaLmFubmFscy52MS5UcmFuc2FjdGlvbkRhdGESEQoJcHJlZGljdGVkGAMgASgIImUKClN0b3JlV3JpdGUSDgoGcmVjb3JkGAEgASgMEhMKC2lzX3NuYXBzaG90GAIgASgIEg8KB2RlcXVldWUYAyADKAwSDgoGbnVtYmVyGAQgASgEEhEKCXJlbW92YWJsZRgFIAMoDCJQCgZRdWV1ZWQSDQoFZW50cnkYASABKAwSIgoHdGVtcGlkcxgCIAMoCzIRLmFubmFscy52MS5UZW1waWQSEwoLdW5wcmVkaWN0ZWQYAyABKAwiRQoLTG9jYWxDaGFuZ2USJQoGY2hhbmdlGAEgASgLMhUuYW5uYWxzLnYxLkxpdmVDaGFuZ2USDwoHcGVuZGluZxgCIAEoCCLpAQoHU2V0dGxlZBInCgdvdXRjb21lGAEgASgLMhYuYW5uYWxzLnYxLkxpdmVPdXRjb21lEigKBGRhdGEYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEi4KCWNvbmZsaWN0cxgDIAMoCzIbLmFubmFscy5yZXBsaWNhLnYxLkNvbmZsaWN0EiQKBmNoZWNrcxgEIAEoCzIULmFubmFscy52MS5WYWx1ZUxpc3QSKAoHbWFkZV9vbhgFIAMoCzIXLmFubmFscy52MS5IaXN0b3J5UG9pbnQSCwoDZXJhGAYgASgNIlMKCENvbmZsaWN0EiUKBG1pbmUYASABKAsyFy5hbm5hbHMucmVwbGljYS52MS5FZGl0EiAKBnRoZWlycxgCIAEoCzIQLmFubmFscy52MS5WYWx1ZSJqCgRFZGl0Eg4KBmVudGl0eRgBIAEoBhIRCglhdHRyaWJ1dGUYAiABKAkSHgoEYmFzZRgDIAEoCzIQLmFubmFscy52MS5WYWx1ZRIfCgV2YWx1ZRgEIAEoCzIQLmFubmFscy52MS5WYWx1ZSIsCgVBbGlhcxITCgtwcm92aXNpb25hbBgBIAEoBhIOCgZlbnRpdHkYAiABKAYieQoGU3RhdHVzEg8KB2Jhc2lzX3QYASABKAQSEAoIY29tcGxldGUYAiABKAgSDwoHcGVuZGluZxgDIAEoDRIuCgZzY29wZXMYBCADKAsyHi5hbm5hbHMucmVwbGljYS52MS5TY29wZVN0YXR1cxILCgNlcmEYBSABKA0iPgoLU2NvcGVTdGF0dXMSDgoGbG9hZGVkGAEgASgIEg0KBWVycm9yGAIgASgMEhAKCHJldHJ5aW5nGAMgASgIIm8KBlJlcG9ydBIQCghlbnRpdGllcxgBIAEoBBIOCgZkYXRvbXMYAiABKAQSDgoGZGlnZXN0GAMgASgMEg0KBWJhc2VzGAQgAygEEiQKBnNjb3BlcxgFIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUimAIKDUZvbGxvd2VySW5wdXQSLQoFZmlsZXMYASADKAsyHi5hbm5hbHMucmVwbGljYS52MS5GZXRjaGVkRmlsZRIzCgRvcGVuGAIgASgLMiMuYW5uYWxzLnJlcGxpY2EudjEuRm9sbG93ZXJTZXR0aW5nc0gAEigKBHBvbGwYAyABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEiwKCXN1YnNjcmliZRgEIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb25IABIVCgt1bnN1YnNjcmliZRgFIAEoBEgAEicKBHJlYWQYBiABKAsyFy5hbm5hbHMudjEuU3Vic2NyaXB0aW9uSABCCwoJb3BlcmF0aW9uIjkKEEZvbGxvd2VyU2V0dGluZ3MSEAoIZGF0YWJhc2UYASABKAkSEwoLY2FjaGVfYnl0ZXMYAiABKAQiPQoLRmV0Y2hlZEZpbGUSDAoEbmFtZRgBIAEoCRIUCgdjb250ZW50GAIgASgMSACIAQFCCgoIX2NvbnRlbnQioAEKDkZvbGxvd2VyT3V0cHV0Eg0KBWVycm9yGAEgASgMEg0KBWZldGNoGAIgAygJEi8KB2NoYW5nZXMYAyADKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIuCgZyZXN1bHQYBCABKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIPCgdiYXNpc190GAUgASgEIuICCgZSZWNvcmQSDgoGZm9ybWF0GAEgASgNEhMKC2lzX3NuYXBzaG90GAIgASgIEg8KB2Ryb3BwZWQYAyADKAwSLwoHY2hhbmdlcxgEIAMoCzIeLmFubmFscy5yZXBsaWNhLnYxLlNjb3BlQ2hhbmdlEigKCG91dGNvbWVzGAUgAygLMhYuYW5uYWxzLnYxLkxpdmVPdXRjb21lEicKB2FkdmFuY2UYBiABKAsyFi5hbm5hbHMudjEuTGl2ZUFkdmFuY2USLgoKcmVqZWN0aW9ucxgHIAMoCzIaLmFubmFscy5yZXBsaWNhLnYxLlNldHRsZWQSEQoJZGlzbWlzc2VkGAggAygMEi4KDWZvcm1lcl9pZGVudHMYCSABKAsyFy5hbm5hbHMudjEuRm9ybWVySWRlbnRzEisKB2xpbmVhZ2UYCiABKAsyGi5hbm5hbHMucmVwbGljYS52MS5MaW5lYWdlIncKB0xpbmVhZ2USCwoDZXJhGAEgASgNEjIKC2NoZWNrcG9pbnRzGAIgAygLMh0uYW5uYWxzLnJlcGxpY2EudjEuQ2hlY2twb2ludBIrCgpkcm9wcGVkX2F0GAMgASgLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludCJFCgpDaGVja3BvaW50EiYKBXBvaW50GAEgASgLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludBIPCgdjb3VudGVyGAIgASgEIkMKC1Njb3BlQ2hhbmdlEg0KBXNjb3BlGAEgASgMEiUKBmNoYW5nZRgCIAEoCzIVLmFubmFscy52MS5MaXZlQ2hhbmdlIqoCCgpRdWV1ZUVudHJ5Eg4KBmZvcm1hdBgBIAEoDRINCgV0eF9pZBgCIAEoDBIjCgVmb3JtcxgDIAEoCzIULmFubmFscy52MS5WYWx1ZUxpc3QSDgoGc3Ryb25nGAQgASgIEg4KBmNoZWNrcxgFIAEoDRITCgtpbmNhcm5hdGlvbhgGIAEoDBIvCgVkcmFmdBgHIAEoCzIgLmFubmFscy5yZXBsaWNhLnYxLkV4cGVjdGVkRHJhZnQSKAoHbWFkZV9vbhgIIAMoCzIXLmFubmFscy52MS5IaXN0b3J5UG9pbnQSFgoOaXNfaW5kZXBlbmRlbnQYCSABKAgSCwoDZXJhGAogASgNEhAKCHJlc29sdmVzGAsgASgMEhEKCWV4Y2lzZWRfdBgMIAEoBCI/Cg1FeHBlY3RlZERyYWZ0EgwKBG5hbWUYASABKAkSEAoIcmV2aXNpb24YAiABKAwSDgoGZGlnZXN0GAMgASgMYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_live, file_annals_v1_value]);
+  fileDesc("Ch9hbm5hbHMvcmVwbGljYS92MS9yZXBsaWNhLnByb3RvEhFhbm5hbHMucmVwbGljYS52MSKCBwoFSW5wdXQSDgoGbm93X21zGAEgASgSEiwKBXN0YXJ0GAIgASgLMhsuYW5uYWxzLnJlcGxpY2EudjEuU2V0dGluZ3NIABIyCgpzdG9yZV9yZWFkGAMgASgLMhwuYW5uYWxzLnJlcGxpY2EudjEuU3RvcmVSZWFkSAASMgoOd3JpdGVfc25hcHNob3QYBCABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEikKBHdhbnQYBSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5TY29wZXNIABIpCgRob2xkGAYgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVzSAASLQoJY29ubmVjdGVkGAcgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIrCghyZWNlaXZlZBgIIAEoCzIXLmFubmFscy52MS5MaXZlUmVzcG9uc2VIABIWCgxkaXNjb25uZWN0ZWQYCSABKAxIABIvCgh0cmFuc2FjdBgKIAEoCzIbLmFubmFscy5yZXBsaWNhLnYxLlRyYW5zYWN0SAASEgoId2l0aGRyYXcYCyABKAxIABIsCglzdWJzY3JpYmUYDCABKAsyFy5hbm5hbHMucmVwbGljYS52MS5SZWFkSAASFQoLdW5zdWJzY3JpYmUYDSABKARIABInCgRyZWFkGA4gASgLMhcuYW5uYWxzLnJlcGxpY2EudjEuUmVhZEgAEjAKBWRyYWZ0GA8gASgLMh8uYW5uYWxzLnJlcGxpY2EudjEuRHJhZnRDb21tYW5kSAASKwoHaW5zcGVjdBgQIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASEQoHd3JpdHRlbhgRIAEoBEgAEjQKB2Rpc21pc3MYEiABKAsyIS5hbm5hbHMucmVwbGljYS52MS5UcmFuc2FjdGlvbklkc0gAEjAKDGxpc3RfcGVuZGluZxgTIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASKwoHY2xvc2luZxgUIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASFgoMb3JnYW5pemF0aW9uGBUgASgJSAASLgoIZGVzY3JpYmUYFiABKAsyGi5hbm5hbHMucmVwbGljYS52MS5TZXR0bGVkSABCBwoFaW5wdXQiHQoOVHJhbnNhY3Rpb25JZHMSCwoDaWRzGAEgAygMIgcKBUVtcHR5IpABCghTZXR0aW5ncxIQCghkYXRhYmFzZRgBIAEoCRIVCg1oaXN0b3J5X2NvdW50GAIgASgNEhIKCmhpc3RvcnlfbXMYAyABKAQSEQoJcHJpbmNpcGFsGAQgASgJEiAKBmNsYWltcxgFIAEoCzIQLmFubmFscy52MS5WYWx1ZRISCgpnZW5lcmF0aW9uGAYgASgNIj8KCVN0b3JlUmVhZBIQCghpc193aG9sZRgBIAEoCBIPCgdyZWNvcmRzGAIgAygMEg8KB2VudHJpZXMYAyADKAwiLgoGU2NvcGVzEiQKBnNjb3BlcxgBIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUixQEKCFRyYW5zYWN0Eg0KBXR4X2lkGAEgASgMEigKBGRhdGEYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEg4KBnN0cm9uZxgDIAEoCBIPCgdjaGVja2VkGAQgASgIEg0KBWRyYWZ0GAUgASgJEiwKCHJlc29sdmVzGAYgASgLMhouYW5uYWxzLnJlcGxpY2EudjEuU2V0dGxlZBINCgVsYWJlbBgHIAEoCRITCgtoYXNfaGFuZGxlchgIIAEoCCJmCgRSZWFkEi0KDHN1YnNjcmlwdGlvbhgBIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24SDQoFZHJhZnQYAiABKAkSFAoHYXNfb2ZfdBgDIAEoBEgAiAEBQgoKCF9hc19vZl90IokCCgxEcmFmdENvbW1hbmQSDAoEbmFtZRgBIAEoCRINCgV0eF9pZBgCIAEoDBIiCgZjcmVhdGUYAyABKAsyEC5hbm5hbHMudjEuVmFsdWVIABIqCgZjb21taXQYBCABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEisKB2Rpc2NhcmQYBSABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEigKBGRpZmYYBiABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEioKBnJlbW92ZRgHIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVkaXRzSABCCQoHY29tbWFuZCIvCgVFZGl0cxImCgVlZGl0cxgBIAMoCzIXLmFubmFscy5yZXBsaWNhLnYxLkVkaXQiiQUKBk91dHB1dBINCgVlcnJvchgBIAEoDBIoCghyZXF1ZXN0cxgCIAMoCzIWLmFubmFscy52MS5MaXZlUmVxdWVzdBIRCglyZWNvbm5lY3QYAyABKAgSLQoGd3JpdGVzGAQgAygLMh0uYW5uYWxzLnJlcGxpY2EudjEuU3RvcmVXcml0ZRIpCgZxdWV1ZWQYBSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5RdWV1ZWQSLwoHY2hhbmdlcxgGIAMoCzIeLmFubmFscy5yZXBsaWNhLnYxLkxvY2FsQ2hhbmdlEi4KBnJlc3VsdBgHIAEoCzIeLmFubmFscy5yZXBsaWNhLnYxLkxvY2FsQ2hhbmdlEisKB3NldHRsZWQYCCADKAsyGi5hbm5hbHMucmVwbGljYS52MS5TZXR0bGVkEikKB2FsaWFzZXMYCSADKAsyGC5hbm5hbHMucmVwbGljYS52MS5BbGlhcxIpCgZzdGF0dXMYCiABKAsyGS5hbm5hbHMucmVwbGljYS52MS5TdGF0dXMSJgoFZWRpdHMYCyADKAsyFy5hbm5hbHMucmVwbGljYS52MS5FZGl0EikKBnJlcG9ydBgMIAEoCzIZLmFubmFscy5yZXBsaWNhLnYxLlJlcG9ydBIRCglkaXNtaXNzZWQYDSADKAwSLgoKcmVqZWN0aW9ucxgOIAMoCzIaLmFubmFscy5yZXBsaWNhLnYxLlNldHRsZWQSMAoHcGVuZGluZxgPIAMoCzIfLmFubmFscy5yZXBsaWNhLnYxLlBlbmRpbmdXcml0ZRItCglkZXNjcmliZWQYECABKAsyGi5hbm5hbHMucmVwbGljYS52MS5TZXR0bGVkIloKDFBlbmRpbmdXcml0ZRINCgV0eF9pZBgBIAEoDBIoCgRkYXRhGAIgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRIRCglwcmVkaWN0ZWQYAyABKAgiZQoKU3RvcmVXcml0ZRIOCgZyZWNvcmQYASABKAwSEwoLaXNfc25hcHNob3QYAiABKAgSDwoHZGVxdWV1ZRgDIAMoDBIOCgZudW1iZXIYBCABKAQSEQoJcmVtb3ZhYmxlGAUgAygMIlAKBlF1ZXVlZBINCgVlbnRyeRgBIAEoDBIiCgd0ZW1waWRzGAIgAygLMhEuYW5uYWxzLnYxLlRlbXBpZBITCgt1bnByZWRpY3RlZBgDIAEoDCJFCgtMb2NhbENoYW5nZRIlCgZjaGFuZ2UYASABKAsyFS5hbm5hbHMudjEuTGl2ZUNoYW5nZRIPCgdwZW5kaW5nGAIgASgIIuICCgdTZXR0bGVkEicKB291dGNvbWUYASABKAsyFi5hbm5hbHMudjEuTGl2ZU91dGNvbWUSKAoEZGF0YRgCIAEoCzIaLmFubmFscy52MS5UcmFuc2FjdGlvbkRhdGESLgoJY29uZmxpY3RzGAMgAygLMhsuYW5uYWxzLnJlcGxpY2EudjEuQ29uZmxpY3QSJAoGY2hlY2tzGAQgASgLMhQuYW5uYWxzLnYxLlZhbHVlTGlzdBIoCgdtYWRlX29uGAUgAygLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludBILCgNlcmEYBiABKA0SKQoGaW50ZW50GAcgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuSW50ZW50EhcKD2NvbW1pdHRlZF9kcmFmdBgIIAEoCRIzCgtkZXNjcmlwdGlvbhgJIAEoCzIeLmFubmFscy5yZXBsaWNhLnYxLkRlc2NyaXB0aW9uIm4KBkludGVudBINCgVsYWJlbBgBIAEoCRITCgtoYXNfaGFuZGxlchgCIAEoCBIUCgxwcmVkZWNlc3NvcnMYAyADKAwSGQoMb3JnYW5pemF0aW9uGAQgASgJSACIAQFCDwoNX29yZ2FuaXphdGlvbiJjCgtEZXNjcmlwdGlvbhIOCgZyZWFzb24YASABKAkSLgoFZWRpdHMYAiADKAsyHy5hbm5hbHMucmVwbGljYS52MS5SZWplY3RlZEVkaXQSFAoMZWRpdGVkX2RyYWZ0GAMgASgJInMKDFJlamVjdGVkRWRpdBIgCgZlbnRpdHkYASABKAsyEC5hbm5hbHMudjEuVmFsdWUSEQoJYXR0cmlidXRlGAIgASgJEh8KBXZhbHVlGAMgASgLMhAuYW5uYWxzLnYxLlZhbHVlEg0KBWFkZGVkGAQgASgIIlMKCENvbmZsaWN0EiUKBG1pbmUYASABKAsyFy5hbm5hbHMucmVwbGljYS52MS5FZGl0EiAKBnRoZWlycxgCIAEoCzIQLmFubmFscy52MS5WYWx1ZSJqCgRFZGl0Eg4KBmVudGl0eRgBIAEoBhIRCglhdHRyaWJ1dGUYAiABKAkSHgoEYmFzZRgDIAEoCzIQLmFubmFscy52MS5WYWx1ZRIfCgV2YWx1ZRgEIAEoCzIQLmFubmFscy52MS5WYWx1ZSIsCgVBbGlhcxITCgtwcm92aXNpb25hbBgBIAEoBhIOCgZlbnRpdHkYAiABKAYikwEKBlN0YXR1cxIPCgdiYXNpc190GAEgASgEEhAKCGNvbXBsZXRlGAIgASgIEg8KB3BlbmRpbmcYAyABKA0SLgoGc2NvcGVzGAQgAygLMh4uYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVTdGF0dXMSCwoDZXJhGAUgASgNEhgKEGhhc19vcmdhbml6YXRpb24YBiABKAgiPgoLU2NvcGVTdGF0dXMSDgoGbG9hZGVkGAEgASgIEg0KBWVycm9yGAIgASgMEhAKCHJldHJ5aW5nGAMgASgIIm8KBlJlcG9ydBIQCghlbnRpdGllcxgBIAEoBBIOCgZkYXRvbXMYAiABKAQSDgoGZGlnZXN0GAMgASgMEg0KBWJhc2VzGAQgAygEEiQKBnNjb3BlcxgFIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUimAIKDUZvbGxvd2VySW5wdXQSLQoFZmlsZXMYASADKAsyHi5hbm5hbHMucmVwbGljYS52MS5GZXRjaGVkRmlsZRIzCgRvcGVuGAIgASgLMiMuYW5uYWxzLnJlcGxpY2EudjEuRm9sbG93ZXJTZXR0aW5nc0gAEigKBHBvbGwYAyABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEiwKCXN1YnNjcmliZRgEIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb25IABIVCgt1bnN1YnNjcmliZRgFIAEoBEgAEicKBHJlYWQYBiABKAsyFy5hbm5hbHMudjEuU3Vic2NyaXB0aW9uSABCCwoJb3BlcmF0aW9uIjkKEEZvbGxvd2VyU2V0dGluZ3MSEAoIZGF0YWJhc2UYASABKAkSEwoLY2FjaGVfYnl0ZXMYAiABKAQiPQoLRmV0Y2hlZEZpbGUSDAoEbmFtZRgBIAEoCRIUCgdjb250ZW50GAIgASgMSACIAQFCCgoIX2NvbnRlbnQioAEKDkZvbGxvd2VyT3V0cHV0Eg0KBWVycm9yGAEgASgMEg0KBWZldGNoGAIgAygJEi8KB2NoYW5nZXMYAyADKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIuCgZyZXN1bHQYBCABKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIPCgdiYXNpc190GAUgASgEIuICCgZSZWNvcmQSDgoGZm9ybWF0GAEgASgNEhMKC2lzX3NuYXBzaG90GAIgASgIEg8KB2Ryb3BwZWQYAyADKAwSLwoHY2hhbmdlcxgEIAMoCzIeLmFubmFscy5yZXBsaWNhLnYxLlNjb3BlQ2hhbmdlEigKCG91dGNvbWVzGAUgAygLMhYuYW5uYWxzLnYxLkxpdmVPdXRjb21lEicKB2FkdmFuY2UYBiABKAsyFi5hbm5hbHMudjEuTGl2ZUFkdmFuY2USLgoKcmVqZWN0aW9ucxgHIAMoCzIaLmFubmFscy5yZXBsaWNhLnYxLlNldHRsZWQSEQoJZGlzbWlzc2VkGAggAygMEi4KDWZvcm1lcl9pZGVudHMYCSABKAsyFy5hbm5hbHMudjEuRm9ybWVySWRlbnRzEisKB2xpbmVhZ2UYCiABKAsyGi5hbm5hbHMucmVwbGljYS52MS5MaW5lYWdlIqMBCgdMaW5lYWdlEgsKA2VyYRgBIAEoDRIyCgtjaGVja3BvaW50cxgCIAMoCzIdLmFubmFscy5yZXBsaWNhLnYxLkNoZWNrcG9pbnQSKwoKZHJvcHBlZF9hdBgDIAEoCzIXLmFubmFscy52MS5IaXN0b3J5UG9pbnQSGQoMb3JnYW5pemF0aW9uGAQgASgJSACIAQFCDwoNX29yZ2FuaXphdGlvbiJFCgpDaGVja3BvaW50EiYKBXBvaW50GAEgASgLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludBIPCgdjb3VudGVyGAIgASgEIkMKC1Njb3BlQ2hhbmdlEg0KBXNjb3BlGAEgASgMEiUKBmNoYW5nZRgCIAEoCzIVLmFubmFscy52MS5MaXZlQ2hhbmdlItUCCgpRdWV1ZUVudHJ5Eg4KBmZvcm1hdBgBIAEoDRINCgV0eF9pZBgCIAEoDBIjCgVmb3JtcxgDIAEoCzIULmFubmFscy52MS5WYWx1ZUxpc3QSDgoGc3Ryb25nGAQgASgIEg4KBmNoZWNrcxgFIAEoDRITCgtpbmNhcm5hdGlvbhgGIAEoDBIvCgVkcmFmdBgHIAEoCzIgLmFubmFscy5yZXBsaWNhLnYxLkV4cGVjdGVkRHJhZnQSKAoHbWFkZV9vbhgIIAMoCzIXLmFubmFscy52MS5IaXN0b3J5UG9pbnQSFgoOaXNfaW5kZXBlbmRlbnQYCSABKAgSCwoDZXJhGAogASgNEhAKCHJlc29sdmVzGAsgASgMEhEKCWV4Y2lzZWRfdBgMIAEoBBIpCgZpbnRlbnQYDSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5JbnRlbnQiPwoNRXhwZWN0ZWREcmFmdBIMCgRuYW1lGAEgASgJEhAKCHJldmlzaW9uGAIgASgMEg4KBmRpZ2VzdBgDIAEoDGIGcHJvdG8z", [file_annals_v1_common, file_annals_v1_live, file_annals_v1_value]);
 
 /**
  * @generated from message annals.replica.v1.Input
@@ -182,6 +182,23 @@ export type Input = Message<"annals.replica.v1.Input"> & {
      */
     value: Empty;
     case: "closing";
+  } | {
+    /**
+     * The organization that the latest JWT names, or empty if it names none. It must precede the use of that JWT. A driver
+     * does not send this if the store belongs to one organization anyway.
+     *
+     * @generated from field: string organization = 21;
+     */
+    value: string;
+    case: "organization";
+  } | {
+    /**
+     * Requests `Output.described` for a rejection that only the driver has.
+     *
+     * @generated from field: annals.replica.v1.Settled describe = 22;
+     */
+    value: Settled;
+    case: "describe";
   } | { case: undefined; value?: undefined };
 };
 
@@ -369,11 +386,24 @@ export type Transact = Message<"annals.replica.v1.Transact"> & {
 
   /**
    * If set, `data` resolves this rejection, which leaves the list of rejections. If that has conflicts, the transaction
-   * also has those of its edits that neither conflict nor are replaced by `data`.
+   * also has those of its edits that neither conflict nor are replaced by `data`. The conflicts must be those that the
+   * application has shown, because the transaction is checked against them.
    *
    * @generated from field: annals.replica.v1.Settled resolves = 6;
    */
   resolves?: Settled | undefined;
+
+  /**
+   * See Intent. A resolution without a label has that of its rejection.
+   *
+   * @generated from field: string label = 7;
+   */
+  label: string;
+
+  /**
+   * @generated from field: bool has_handler = 8;
+   */
+  hasHandler: boolean;
 };
 
 /**
@@ -465,6 +495,14 @@ export type DraftCommand = Message<"annals.replica.v1.DraftCommand"> & {
      */
     value: Empty;
     case: "diff";
+  } | {
+    /**
+     * Removes these edits, which are from its diff.
+     *
+     * @generated from field: annals.replica.v1.Edits remove = 7;
+     */
+    value: Edits;
+    case: "remove";
   } | { case: undefined; value?: undefined };
 };
 
@@ -474,6 +512,23 @@ export type DraftCommand = Message<"annals.replica.v1.DraftCommand"> & {
  */
 export const DraftCommandSchema: GenMessage<DraftCommand> = /*@__PURE__*/
   messageDesc(file_annals_replica_v1_replica, 8);
+
+/**
+ * @generated from message annals.replica.v1.Edits
+ */
+export type Edits = Message<"annals.replica.v1.Edits"> & {
+  /**
+   * @generated from field: repeated annals.replica.v1.Edit edits = 1;
+   */
+  edits: Edit[];
+};
+
+/**
+ * Describes the message annals.replica.v1.Edits.
+ * Use `create(EditsSchema)` to create a new message.
+ */
+export const EditsSchema: GenMessage<Edits> = /*@__PURE__*/
+  messageDesc(file_annals_replica_v1_replica, 9);
 
 /**
  * @generated from message annals.replica.v1.Output
@@ -566,7 +621,7 @@ export type Output = Message<"annals.replica.v1.Output"> & {
 
   /**
    * The changes of the list of rejections, which the store keeps until they are dismissed or resolved: first the ids
-   * that leave it, and then the new ones, oldest first. A rejection whose details are erased is in both.
+   * that leave it, and then the new ones, oldest first. One with a known id has changed, and keeps its position.
    *
    * @generated from field: repeated bytes dismissed = 13;
    */
@@ -583,6 +638,13 @@ export type Output = Message<"annals.replica.v1.Output"> & {
    * @generated from field: repeated annals.replica.v1.PendingWrite pending = 15;
    */
   pending: PendingWrite[];
+
+  /**
+   * For `describe`.
+   *
+   * @generated from field: annals.replica.v1.Settled described = 16;
+   */
+  described?: Settled | undefined;
 };
 
 /**
@@ -590,7 +652,7 @@ export type Output = Message<"annals.replica.v1.Output"> & {
  * Use `create(OutputSchema)` to create a new message.
  */
 export const OutputSchema: GenMessage<Output> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 9);
+  messageDesc(file_annals_replica_v1_replica, 10);
 
 /**
  * @generated from message annals.replica.v1.PendingWrite
@@ -623,7 +685,7 @@ export type PendingWrite = Message<"annals.replica.v1.PendingWrite"> & {
  * Use `create(PendingWriteSchema)` to create a new message.
  */
 export const PendingWriteSchema: GenMessage<PendingWrite> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 10);
+  messageDesc(file_annals_replica_v1_replica, 11);
 
 /**
  * @generated from message annals.replica.v1.StoreWrite
@@ -671,7 +733,7 @@ export type StoreWrite = Message<"annals.replica.v1.StoreWrite"> & {
  * Use `create(StoreWriteSchema)` to create a new message.
  */
 export const StoreWriteSchema: GenMessage<StoreWrite> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 11);
+  messageDesc(file_annals_replica_v1_replica, 12);
 
 /**
  * @generated from message annals.replica.v1.Queued
@@ -704,7 +766,7 @@ export type Queued = Message<"annals.replica.v1.Queued"> & {
  * Use `create(QueuedSchema)` to create a new message.
  */
 export const QueuedSchema: GenMessage<Queued> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 12);
+  messageDesc(file_annals_replica_v1_replica, 13);
 
 /**
  * @generated from message annals.replica.v1.LocalChange
@@ -730,7 +792,7 @@ export type LocalChange = Message<"annals.replica.v1.LocalChange"> & {
  * Use `create(LocalChangeSchema)` to create a new message.
  */
 export const LocalChangeSchema: GenMessage<LocalChange> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 13);
+  messageDesc(file_annals_replica_v1_replica, 14);
 
 /**
  * Stored if it is a rejection.
@@ -751,14 +813,15 @@ export type Settled = Message<"annals.replica.v1.Settled"> & {
   data?: TransactionData | undefined;
 
   /**
-   * For a rejected transaction that was checked or commits a draft: the values that had changed.
+   * For a rejected transaction that was checked or commits a draft: the values that had changed. In an output, `theirs`
+   * is the current value, and an edit of a draft has its conflicts too.
    *
    * @generated from field: repeated annals.replica.v1.Conflict conflicts = 3;
    */
   conflicts: Conflict[];
 
   /**
-   * If it has conflicts: its checks, which a resolution keeps for the edits that it keeps.
+   * If it has had conflicts, or edits a draft: its checks, which a resolution keeps for the edits that it keeps.
    *
    * @generated from field: annals.v1.ValueList checks = 4;
    */
@@ -775,6 +838,27 @@ export type Settled = Message<"annals.replica.v1.Settled"> & {
    * @generated from field: uint32 era = 6;
    */
   era: number;
+
+  /**
+   * For a rejected transaction.
+   *
+   * @generated from field: annals.replica.v1.Intent intent = 7;
+   */
+  intent?: Intent | undefined;
+
+  /**
+   * If it was to commit a draft: the name.
+   *
+   * @generated from field: string committed_draft = 8;
+   */
+  committedDraft: string;
+
+  /**
+   * For a rejected transaction. It is not stored.
+   *
+   * @generated from field: annals.replica.v1.Description description = 9;
+   */
+  description?: Description | undefined;
 };
 
 /**
@@ -782,7 +866,120 @@ export type Settled = Message<"annals.replica.v1.Settled"> & {
  * Use `create(SettledSchema)` to create a new message.
  */
 export const SettledSchema: GenMessage<Settled> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 14);
+  messageDesc(file_annals_replica_v1_replica, 15);
+
+/**
+ * Stored: what a transaction passes on to its rejection.
+ *
+ * @generated from message annals.replica.v1.Intent
+ */
+export type Intent = Message<"annals.replica.v1.Intent"> & {
+  /**
+   * The application's name for it.
+   *
+   * @generated from field: string label = 1;
+   */
+  label: string;
+
+  /**
+   * Whether the application resolves its conflicts in code, so that they are not merged with others.
+   *
+   * @generated from field: bool has_handler = 2;
+   */
+  hasHandler: boolean;
+
+  /**
+   * The ids of the rejected transactions whose edits it has taken over.
+   *
+   * @generated from field: repeated bytes predecessors = 3;
+   */
+  predecessors: Uint8Array[];
+
+  /**
+   * See `Input.organization`. Unset if that was not known.
+   *
+   * @generated from field: optional string organization = 4;
+   */
+  organization?: string | undefined;
+};
+
+/**
+ * Describes the message annals.replica.v1.Intent.
+ * Use `create(IntentSchema)` to create a new message.
+ */
+export const IntentSchema: GenMessage<Intent> = /*@__PURE__*/
+  messageDesc(file_annals_replica_v1_replica, 16);
+
+/**
+ * A rejection in the terms of the application.
+ *
+ * @generated from message annals.replica.v1.Description
+ */
+export type Description = Message<"annals.replica.v1.Description"> & {
+  /**
+   * A sentence for the user.
+   *
+   * @generated from field: string reason = 1;
+   */
+  reason: string;
+
+  /**
+   * @generated from field: repeated annals.replica.v1.RejectedEdit edits = 2;
+   */
+  edits: RejectedEdit[];
+
+  /**
+   * If it was to edit a draft: the name.
+   *
+   * @generated from field: string edited_draft = 3;
+   */
+  editedDraft: string;
+};
+
+/**
+ * Describes the message annals.replica.v1.Description.
+ * Use `create(DescriptionSchema)` to create a new message.
+ */
+export const DescriptionSchema: GenMessage<Description> = /*@__PURE__*/
+  messageDesc(file_annals_replica_v1_replica, 17);
+
+/**
+ * @generated from message annals.replica.v1.RejectedEdit
+ */
+export type RejectedEdit = Message<"annals.replica.v1.RejectedEdit"> & {
+  /**
+   * An id if that is known, and otherwise a tempid or a lookup ref.
+   *
+   * @generated from field: annals.v1.Value entity = 1;
+   */
+  entity?: Value | undefined;
+
+  /**
+   * Without the leading colon. Empty for the deletion of the entity.
+   *
+   * @generated from field: string attribute = 2;
+   */
+  attribute: string;
+
+  /**
+   * Unset if all values are retracted.
+   *
+   * @generated from field: annals.v1.Value value = 3;
+   */
+  value?: Value | undefined;
+
+  /**
+   * @generated from field: bool added = 4;
+   */
+  added: boolean;
+};
+
+/**
+ * Describes the message annals.replica.v1.RejectedEdit.
+ * Use `create(RejectedEditSchema)` to create a new message.
+ */
+export const RejectedEditSchema: GenMessage<RejectedEdit> = /*@__PURE__*/
+  messageDesc(file_annals_replica_v1_replica, 18);
 
 /**
  * @generated from message annals.replica.v1.Conflict
@@ -808,7 +1005,7 @@ export type Conflict = Message<"annals.replica.v1.Conflict"> & {
  * Use `create(ConflictSchema)` to create a new message.
  */
 export const ConflictSchema: GenMessage<Conflict> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 15);
+  messageDesc(file_annals_replica_v1_replica, 19);
 
 /**
  * The change of one attribute of one entity, or of one value if the attribute has cardinality many.
@@ -848,7 +1045,7 @@ export type Edit = Message<"annals.replica.v1.Edit"> & {
  * Use `create(EditSchema)` to create a new message.
  */
 export const EditSchema: GenMessage<Edit> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 16);
+  messageDesc(file_annals_replica_v1_replica, 20);
 
 /**
  * @generated from message annals.replica.v1.Alias
@@ -870,7 +1067,7 @@ export type Alias = Message<"annals.replica.v1.Alias"> & {
  * Use `create(AliasSchema)` to create a new message.
  */
 export const AliasSchema: GenMessage<Alias> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 17);
+  messageDesc(file_annals_replica_v1_replica, 21);
 
 /**
  * @generated from message annals.replica.v1.Status
@@ -910,6 +1107,13 @@ export type Status = Message<"annals.replica.v1.Status"> & {
    * @generated from field: uint32 era = 5;
    */
   era: number;
+
+  /**
+   * Whether the confirmed data belongs to an organization that a JWT has named.
+   *
+   * @generated from field: bool has_organization = 6;
+   */
+  hasOrganization: boolean;
 };
 
 /**
@@ -917,7 +1121,7 @@ export type Status = Message<"annals.replica.v1.Status"> & {
  * Use `create(StatusSchema)` to create a new message.
  */
 export const StatusSchema: GenMessage<Status> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 18);
+  messageDesc(file_annals_replica_v1_replica, 22);
 
 /**
  * @generated from message annals.replica.v1.ScopeStatus
@@ -948,7 +1152,7 @@ export type ScopeStatus = Message<"annals.replica.v1.ScopeStatus"> & {
  * Use `create(ScopeStatusSchema)` to create a new message.
  */
 export const ScopeStatusSchema: GenMessage<ScopeStatus> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 19);
+  messageDesc(file_annals_replica_v1_replica, 23);
 
 /**
  * @generated from message annals.replica.v1.Report
@@ -993,7 +1197,7 @@ export type Report = Message<"annals.replica.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 20);
+  messageDesc(file_annals_replica_v1_replica, 24);
 
 /**
  * An operation of a follower, which reads a published store. If its output requests files, the driver fetches them and
@@ -1058,7 +1262,7 @@ export type FollowerInput = Message<"annals.replica.v1.FollowerInput"> & {
  * Use `create(FollowerInputSchema)` to create a new message.
  */
 export const FollowerInputSchema: GenMessage<FollowerInput> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 21);
+  messageDesc(file_annals_replica_v1_replica, 25);
 
 /**
  * @generated from message annals.replica.v1.FollowerSettings
@@ -1084,7 +1288,7 @@ export type FollowerSettings = Message<"annals.replica.v1.FollowerSettings"> & {
  * Use `create(FollowerSettingsSchema)` to create a new message.
  */
 export const FollowerSettingsSchema: GenMessage<FollowerSettings> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 22);
+  messageDesc(file_annals_replica_v1_replica, 26);
 
 /**
  * @generated from message annals.replica.v1.FetchedFile
@@ -1108,7 +1312,7 @@ export type FetchedFile = Message<"annals.replica.v1.FetchedFile"> & {
  * Use `create(FetchedFileSchema)` to create a new message.
  */
 export const FetchedFileSchema: GenMessage<FetchedFile> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 23);
+  messageDesc(file_annals_replica_v1_replica, 27);
 
 /**
  * @generated from message annals.replica.v1.FollowerOutput
@@ -1155,7 +1359,7 @@ export type FollowerOutput = Message<"annals.replica.v1.FollowerOutput"> & {
  * Use `create(FollowerOutputSchema)` to create a new message.
  */
 export const FollowerOutputSchema: GenMessage<FollowerOutput> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 24);
+  messageDesc(file_annals_replica_v1_replica, 28);
 
 /**
  * Stored: a change of the confirmed data, or a snapshot of it.
@@ -1204,7 +1408,7 @@ export type Record = Message<"annals.replica.v1.Record"> & {
   advance?: LiveAdvance | undefined;
 
   /**
-   * The new rejections. In a snapshot: all of them.
+   * The new and the changed rejections. In a snapshot: all of them.
    *
    * @generated from field: repeated annals.replica.v1.Settled rejections = 7;
    */
@@ -1237,7 +1441,7 @@ export type Record = Message<"annals.replica.v1.Record"> & {
  * Use `create(RecordSchema)` to create a new message.
  */
 export const RecordSchema: GenMessage<Record> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 25);
+  messageDesc(file_annals_replica_v1_replica, 29);
 
 /**
  * Stored: the history to which the confirmed data belongs.
@@ -1246,7 +1450,7 @@ export const RecordSchema: GenMessage<Record> = /*@__PURE__*/
  */
 export type Lineage = Message<"annals.replica.v1.Lineage"> & {
   /**
-   * The number of times that the replica has found the server to have another history.
+   * The number of times that the replica has found the server to have another history, or the user another organization.
    *
    * @generated from field: uint32 era = 1;
    */
@@ -1265,6 +1469,13 @@ export type Lineage = Message<"annals.replica.v1.Lineage"> & {
    * @generated from field: annals.v1.HistoryPoint dropped_at = 3;
    */
   droppedAt?: HistoryPoint | undefined;
+
+  /**
+   * See `Input.organization`. Unset if that was not known.
+   *
+   * @generated from field: optional string organization = 4;
+   */
+  organization?: string | undefined;
 };
 
 /**
@@ -1272,7 +1483,7 @@ export type Lineage = Message<"annals.replica.v1.Lineage"> & {
  * Use `create(LineageSchema)` to create a new message.
  */
 export const LineageSchema: GenMessage<Lineage> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 26);
+  messageDesc(file_annals_replica_v1_replica, 30);
 
 /**
  * Stored: a point at which all entities up to a counter had been created.
@@ -1296,7 +1507,7 @@ export type Checkpoint = Message<"annals.replica.v1.Checkpoint"> & {
  * Use `create(CheckpointSchema)` to create a new message.
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 27);
+  messageDesc(file_annals_replica_v1_replica, 31);
 
 /**
  * @generated from message annals.replica.v1.ScopeChange
@@ -1320,7 +1531,7 @@ export type ScopeChange = Message<"annals.replica.v1.ScopeChange"> & {
  * Use `create(ScopeChangeSchema)` to create a new message.
  */
 export const ScopeChangeSchema: GenMessage<ScopeChange> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 28);
+  messageDesc(file_annals_replica_v1_replica, 32);
 
 /**
  * Stored: a transaction without an outcome. It is never rewritten.
@@ -1409,6 +1620,11 @@ export type QueueEntry = Message<"annals.replica.v1.QueueEntry"> & {
    * @generated from field: uint64 excised_t = 12;
    */
   excisedT: bigint;
+
+  /**
+   * @generated from field: annals.replica.v1.Intent intent = 13;
+   */
+  intent?: Intent | undefined;
 };
 
 /**
@@ -1416,7 +1632,7 @@ export type QueueEntry = Message<"annals.replica.v1.QueueEntry"> & {
  * Use `create(QueueEntrySchema)` to create a new message.
  */
 export const QueueEntrySchema: GenMessage<QueueEntry> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 29);
+  messageDesc(file_annals_replica_v1_replica, 33);
 
 /**
  * Stored: the edits that a draft must have at a revision that is not yet committed.
@@ -1449,5 +1665,5 @@ export type ExpectedDraft = Message<"annals.replica.v1.ExpectedDraft"> & {
  * Use `create(ExpectedDraftSchema)` to create a new message.
  */
 export const ExpectedDraftSchema: GenMessage<ExpectedDraft> = /*@__PURE__*/
-  messageDesc(file_annals_replica_v1_replica, 30);
+  messageDesc(file_annals_replica_v1_replica, 34);
 

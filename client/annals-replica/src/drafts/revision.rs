@@ -1,0 +1,249 @@
+//! The edits that one transaction writes into a draft, and their conflicts with those of collaborators.
+//!
+//! Each edit of cardinality one is checked against the one that it replaces, by a `:db/cas` of its string. If the draft
+//! had none, the check deletes the entity with its key: that does nothing unless a collaborator has added the edit, and
+//! the writer rejects a transaction that deletes an entity and writes to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use annals_db::{Db, EntityId};
+use annals_edn::{Code, Edn, Error};
+use annals_wire::v1 as wire;
+use annals_wire::value::to_edn;
+
+use super::edit::Edit;
+use super::{Draft, by_name, looked_up, tempid_prefix};
+use crate::forms::{self, keyword, map, string, uuid, vector};
+use crate::ids::{DRAFTS, Ids};
+use crate::resolution::Rest;
+use crate::v1::{self, Conflict, QueueEntry, Settled};
+use crate::{Result, checks};
+
+const KEY: &str = "draft.edit/key";
+const CHANGE: &str = "draft.edit/change";
+
+/// The edits of one transaction.
+pub(crate) struct Revision {
+    /// The name of the draft.
+    pub(crate) draft: String,
+    /// By key.
+    writes: BTreeMap<String, Write>,
+}
+
+struct Write {
+    edit: Edit,
+    expected: Expected,
+}
+
+/// What the draft must have under the key of an edit.
+#[derive(PartialEq)]
+enum Expected {
+    Anything,
+    Nothing,
+    Text(String),
+}
+
+impl Revision {
+    /// `edits` in place of those that `draft` has under their keys.
+    pub(super) fn of(draft: &Draft<'_>, db: &Db, edits: BTreeMap<String, Edit>) -> Revision {
+        let write = |(key, edit): (String, Edit)| {
+            let expected = Expected::before(&edit, draft, &key, db);
+            (key, Write { edit, expected })
+        };
+        Revision { draft: draft.name.to_owned(), writes: edits.into_iter().map(write).collect() }
+    }
+
+    /// The edits of `rejection`, if it was to edit a draft.
+    pub(crate) fn rejected(rejection: &Settled) -> Option<Revision> {
+        let checks = rejection.checks.as_ref().map_or(&[][..], |checks| &checks.values);
+        Revision::parse(forms::of_data(rejection.data.as_ref()), checks)
+    }
+
+    /// The inverse of [`Revision::entry`].
+    pub(crate) fn parse(data: &[wire::Value], checks: &[wire::Value]) -> Option<Revision> {
+        let [form] = data else { return None };
+        let draft = looked_up(forms::get(form, "db/id")?, "draft/name")?.to_owned();
+        let mut expected: BTreeMap<&str, Expected> = checks.iter().filter_map(Expected::parse).collect();
+        let mut writes = BTreeMap::new();
+        for edit in forms::items(forms::get(form, "draft/edits")?) {
+            let (key, change) =
+                (forms::text(forms::get(edit, KEY)?)?, forms::text(forms::get(edit, CHANGE)?)?);
+            let expected = expected.remove(key).unwrap_or(Expected::Anything);
+            writes.insert(key.to_owned(), Write { edit: Edit::parse(change).ok()?, expected });
+        }
+        Some(Revision { draft, writes })
+    }
+
+    /// The entry of the transaction `id`, which becomes the revision of the draft.
+    pub(crate) fn entry(&self, id: u128) -> Result<QueueEntry> {
+        let (mut values, checks) = (self.forms(id)?, self.checks());
+        let count = checks.len() as u32;
+        values.extend(checks);
+        Ok(QueueEntry { forms: Some(wire::ValueList { values }), checks: count, ..QueueEntry::default() })
+    }
+
+    pub(crate) fn forms(&self, id: u128) -> Result<Vec<wire::Value>> {
+        let form = |(key, write): (&String, &Write)| {
+            map(vec![(KEY, string(key.clone())), (CHANGE, string(write.edit.text()))])
+        };
+        let edits = vector(self.writes.iter().map(form).collect());
+        let draft =
+            vec![("db/id", by_name(&self.draft)), ("draft/revision", uuid(id)), ("draft/edits", edits)];
+        forms::parse(Some(forms::data(vec![map(draft)])))
+    }
+
+    pub(crate) fn checks(&self) -> Vec<wire::Value> {
+        let check = |(key, write): (&String, &Write)| {
+            let entity = vector(vec![keyword(KEY), string(key.clone())]);
+            match &write.expected {
+                Expected::Anything => None,
+                Expected::Nothing => Some(vector(vec![keyword("db/retractEntity"), entity])),
+                Expected::Text(old) => {
+                    let (old, new) = (string(old.clone()), string(write.edit.text()));
+                    Some(vector(vec![keyword("db/cas"), entity, keyword(CHANGE), old, new]))
+                }
+            }
+        };
+        self.writes.iter().filter_map(check).collect()
+    }
+
+    /// The error for a failure of its checks, in place of the writer's, which quotes their strings.
+    pub(crate) fn conflict_error(&self) -> Error {
+        Error::new(
+            Code::CasFailed,
+            format!("someone else has edited the same value in the draft {:?}", self.draft),
+        )
+    }
+
+    pub(crate) fn keys(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.writes.keys()
+    }
+
+    /// Adds the edits of a `later` transaction. They keep the checks of those that they replace.
+    pub(crate) fn extend(&mut self, later: Revision) {
+        for (key, Write { edit, expected }) in later.writes {
+            let expected = self.writes.remove(&key).map_or(expected, |earlier| earlier.expected);
+            self.writes.insert(key, Write { edit, expected });
+        }
+    }
+
+    /// The edits as the user has made them: their bases are the values in the view of the draft.
+    pub(crate) fn shown(&self, db: &Db, ids: &mut Ids) -> Vec<v1::Edit> {
+        self.writes.values().map(|write| write.in_view().shown(db, ids)).collect()
+    }
+
+    /// The conflicts with the edits that `draft` has now.
+    pub(crate) fn conflicts(&self, draft: &Draft<'_>, db: &Db, ids: &mut Ids) -> Vec<Conflict> {
+        let is_failed = |(key, write): &(&String, &Write)| {
+            write.expected != Expected::Anything && write.expected != Expected::of(draft, key)
+        };
+        self.writes.iter().filter(is_failed).map(|(key, write)| write.conflict(key, draft, db, ids)).collect()
+    }
+
+    /// What remains of these rejected edits when the application has seen the conflicts `shown`, and has `chosen` edits.
+    pub(crate) fn resolve(
+        self,
+        draft: &Draft<'_>,
+        (shown, chosen): (&[Conflict], Revision),
+        db: &Db,
+        ids: &mut Ids,
+    ) -> Revision {
+        let (mut writes, mut spared) = (BTreeMap::new(), BTreeSet::new());
+        let field = |it: &Conflict| it.mine.as_ref().map(|mine| (mine.entity, mine.attribute.clone()));
+        let mut deleted: BTreeMap<String, bool> = BTreeMap::new();
+        for (key, mut write) in self.writes {
+            let (current, entity) = (write.conflict(&key, draft, db, ids), write.edit.entity.to_string());
+            *deleted.entry(entity.clone()).or_insert(true) &= write.edit.value.is_nil();
+            if let Some(conflict) = shown.iter().find(|it| field(it) == field(&current)) {
+                write = if forms::is_same(conflict.theirs.as_ref(), current.theirs.as_ref()) {
+                    let edit = draft.edits.get(&key).cloned().unwrap_or_else(|| write.edit.undone());
+                    Write { edit, expected: Expected::of(draft, &key) }
+                } else {
+                    // The draft does not have this edit, so the transaction is rejected with the newer value.
+                    let edit = Edit { value: stored_form(conflict.theirs.as_ref(), ids), ..write.edit };
+                    Write { expected: Expected::Text(edit.text()), edit }
+                };
+                spared.extend(
+                    (!chosen.writes.get(&key).unwrap_or(&write).edit.value.is_nil()).then_some(entity),
+                );
+            } else if shown.is_empty() && !chosen.writes.contains_key(&key) {
+                continue;
+            } else if write.expected == Expected::Anything {
+                write.expected = Expected::before(&write.edit, draft, &key, db);
+            }
+            writes.insert(key, write);
+        }
+        // A deletion is a retraction of each value, and must not be applied in part.
+        spared.retain(|entity| deleted[entity]);
+        writes.retain(|_, it| !(it.edit.value.is_nil() && spared.contains(&it.edit.entity.to_string())));
+        let mut resolved = Revision { draft: self.draft, writes };
+        resolved.extend(chosen);
+        resolved
+    }
+
+    /// The edits as a checked transaction on the database. Of the entities that the draft creates, only those of the
+    /// transactions `own` can be created there, so the edits of the others are left out.
+    pub(crate) fn for_database(&self, db: &Db, own: impl Iterator<Item = u128>) -> Rest {
+        let own: Vec<String> = own.map(tempid_prefix).collect();
+        let is_own = |tempid: &str| own.iter().any(|prefix| tempid.starts_with(prefix));
+        let edits = self.writes.values().map(Write::in_view);
+        let edits: Vec<Edit> =
+            edits.filter(|edit| edit.is_effective() && edit.tempids(db).all(is_own)).collect();
+        let checks = edits.iter().flat_map(|edit| edit.checks(db)).collect();
+        Rest { forms: edits.iter().flat_map(Edit::forms).collect(), checks, shown: Vec::new() }
+    }
+}
+
+impl Write {
+    /// The edit, with the value that it replaces in the view of the draft as its base.
+    fn in_view(&self) -> Edit {
+        let replaced = if let Expected::Text(text) = &self.expected { Edit::parse(text).ok() } else { None };
+        match replaced.filter(Edit::is_effective) {
+            Some(replaced) => Edit { base: replaced.value, ..self.edit.clone() },
+            None => self.edit.clone(),
+        }
+    }
+
+    /// The edit next to the value in the current view of `draft`.
+    fn conflict(&self, key: &str, draft: &Draft<'_>, db: &Db, ids: &mut Ids) -> Conflict {
+        let mine = self.in_view().shown(db, ids);
+        let theirs = match draft.edits.get(key).filter(|edit| edit.is_effective()) {
+            Some(edit) => edit.shown(db, ids).value,
+            None => {
+                let attribute = db.schema().attribute_of(&self.edit.attribute);
+                attribute.and_then(|attribute| checks::current(db, (EntityId(mine.entity), attribute.id)))
+            }
+        };
+        Conflict { mine: Some(mine), theirs }
+    }
+}
+
+impl Expected {
+    /// What `edit` expects if it is made on `draft`. The values of a set merge, and are not checked.
+    fn before(edit: &Edit, draft: &Draft<'_>, key: &str, db: &Db) -> Expected {
+        if edit.has_cardinality_one(db) { Expected::of(draft, key) } else { Expected::Anything }
+    }
+
+    fn of(draft: &Draft<'_>, key: &str) -> Expected {
+        draft.texts.get(key).cloned().map_or(Expected::Nothing, Expected::Text)
+    }
+
+    /// The key and the expectation of a form from [`Revision::checks`].
+    fn parse(check: &wire::Value) -> Option<(&str, Expected)> {
+        match forms::items(check) {
+            [_, entity] => Some((looked_up(entity, KEY)?, Expected::Nothing)),
+            [_, entity, _, old, _] => {
+                Some((looked_up(entity, KEY)?, Expected::Text(forms::text(old)?.to_owned())))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A value from a conflict, in the form that an edit has.
+fn stored_form(value: Option<&wire::Value>, ids: &Ids) -> Edn {
+    match value.and_then(forms::entity_of).and_then(|e| ids.name(e)).filter(|name| name.tx == DRAFTS) {
+        Some(name) => Edn::string(name.tempid.clone()),
+        None => value.and_then(|value| to_edn(value).ok()).unwrap_or_else(Edn::nil),
+    }
+}
