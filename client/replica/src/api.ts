@@ -128,7 +128,8 @@ export interface Replica<S extends Schema = Untyped> extends View, AsyncDisposab
   dismiss(rejection: Rejection): void;
   /**
    * Replaces a rejection by a transaction with `data`. If it has conflicts, its edits that neither conflict nor are
-   * replaced by `data` are kept, so that no `data` accepts the other values. Throws if it is not in `status.rejections`.
+   * replaced by `data` are kept, so that no `data` accepts the other values. The transaction is rejected unless those
+   * are still as in `rejection.conflicts`. Throws if no rejection in `status.rejections` has its id.
    */
   resolve(rejection: Rejection, data?: TxData, options?: ResolveOptions): Transaction;
   /**
@@ -150,7 +151,7 @@ export interface Status {
   readonly storageError?: AnnalsError;
   /** The basis of the confirmed data. */
   readonly t: number;
-  /** Changes when the server turns out to have another history. Entity ids from before may then name other entities. */
+  /** Changes with the server's history or the user's organization. Entity ids from before may then name other entities. */
   readonly era: number;
   /** Whether the schema and all scopes that this replica holds are loaded. */
   readonly complete: boolean;
@@ -187,12 +188,17 @@ export interface TransactOptions {
    * new transaction. After a reload the handler is gone, and the conflicts are in the `Rejection`.
    */
   onConflict?: (conflicts: readonly Conflict[]) => TxData | undefined;
-  /** The name of a draft that gets its effects instead of the database. It cannot be combined with a check. */
+  /** The name of a draft that gets its effects instead of the database. That is always checked, and takes no `onConflict`. */
   draft?: string;
+  /** Describes it to the user if it is rejected, when the replica may no longer have the entities that it is about. */
+  label?: string;
 }
 
-/** How a resolution is applied. It is `checked` by default. */
-export type ResolveOptions = Omit<TransactOptions, "draft">;
+/** How a resolution is applied. It is `checked` by default, and has the label of its rejection. */
+export interface ResolveOptions extends Omit<TransactOptions, "draft"> {
+  /** The edit of a draft is resolved in that draft, unless this is `null`: then it is resolved in the database. */
+  draft?: null;
+}
 
 /** How the user signs out. */
 export interface SignOutOptions {
@@ -224,14 +230,35 @@ export interface Transaction {
   readonly committed: Promise<Report>;
 }
 
-/** A transaction that was not committed and never will be. */
+/** A transaction that was not committed and never will be. `status.rejections` gets a new object when it changes. */
 export interface Rejection {
   readonly id: Uuid;
-  /** Its data, in a form that `transact` accepts. */
+  /** Its data, in a form that `transact` and `resolve` accept. */
   readonly data: TxData;
+  /** The error, for the developer. */
   readonly error: AnnalsError;
-  /** For a checked transaction or the commit of a draft, the values that had changed. */
+  /** Why it failed, as a sentence for the user. */
+  readonly reason: string;
+  /** The option `label` of the transaction. */
+  readonly label?: string;
+  /** What it was to change, apart from the effects of functions. */
+  readonly edits: readonly RejectedEdit[];
+  /** Set if it was to edit or commit a draft. */
+  readonly draft?: { readonly name: string; readonly action: "edit" | "commit" };
+  /** For a checked transaction, or the edit or commit of a draft: the values that someone else has changed. */
   readonly conflicts: readonly Conflict[];
+}
+
+/** An assertion, a retraction or a deletion that was not committed. */
+export interface RejectedEdit {
+  /** Its id if that is known, and otherwise its tempid or lookup ref. */
+  readonly entity: Entity;
+  /** `null` for the deletion of the entity. */
+  readonly attribute: string | null;
+  /** `null` if all values are retracted. */
+  readonly value: Value;
+  /** Whether it is an assertion. */
+  readonly added: boolean;
 }
 
 /** A value that both a checked transaction and someone else have changed. `null` stands for no value. */
@@ -241,6 +268,7 @@ export interface Conflict {
   /** The value that the transaction replaced or retracted locally. */
   readonly base: Value;
   readonly mine: Value;
+  /** The value that local results have now. */
   readonly theirs: Value;
 }
 
@@ -251,10 +279,12 @@ export interface Draft<S extends Schema = Untyped> extends View {
   scope(): Scope;
   /** Creates the draft. Its entity also gets `attributes`, such as its team. */
   create<D>(attributes?: Exact<S, S["map"], D>): Transaction;
-  /** Adds the effects of a transaction to the draft. */
-  transact<D>(data: Checked<S, D>): Transaction;
+  /** Adds the effects of a transaction to the draft. That fails if a collaborator has edited one of its values meanwhile. */
+  transact<D>(data: Checked<S, D>, options?: Pick<TransactOptions, "label">): Transaction;
   /** Returns its edits. */
   diff(): Edit[];
+  /** Removes edits that `diff` has returned. Throws `CAS_FAILED` if the draft no longer has one of them. */
+  remove(edits: readonly Edit[]): Transaction;
   /** Commits its edits as one transaction, and removes it. That fails if a base value or the draft has changed. */
   commit(): Transaction;
   discard(): Transaction;

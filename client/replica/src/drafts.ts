@@ -1,12 +1,12 @@
 /** Drafts: shared work in progress, stored as ordinary data. */
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
 import { AnnalsError, type EntityMap } from "annalsdb/browser";
-import { encode } from "annalsdb/internal";
+import { encode, equal } from "annalsdb/internal";
 import type { Draft, Edit, Replica, Scope, Transaction } from "./api.js";
 import { DRAFT_PATTERN } from "./draft-schema.js";
 import type { Driver } from "./driver.js";
 import type { Command } from "./engine/machine.js";
-import type { DraftCommandSchema } from "./generated/annals/replica/v1/replica_pb.js";
+import type { DraftCommandSchema, Edit as EditMessage } from "./generated/annals/replica/v1/replica_pb.js";
 import { editOf } from "./rejections.js";
 import { LocalView } from "./views.js";
 
@@ -31,7 +31,14 @@ export class LocalDraft extends LocalView implements Draft {
   }
 
   diff(): Edit[] {
-    return this.driver.call(this.#input({ case: "diff", value: {} })).edits.map(editOf);
+    return this.#diff().map(editOf);
+  }
+
+  remove(removed: readonly Edit[]): Transaction {
+    const current = this.#diff().map((message) => ({ message, edit: editOf(message) }));
+    // The engine rejects an empty edit like any other that the draft does not have.
+    const edits = removed.map((it) => current.find(({ edit }) => equal(edit, it))?.message ?? {});
+    return this.enqueue((txId) => this.#input({ case: "remove", value: { edits } }, txId));
   }
 
   commit(): Transaction {
@@ -40,6 +47,10 @@ export class LocalDraft extends LocalView implements Draft {
 
   discard(): Transaction {
     return this.enqueue((txId) => this.#input({ case: "discard", value: {} }, txId));
+  }
+
+  #diff(): EditMessage[] {
+    return this.driver.call(this.#input({ case: "diff", value: {} })).edits;
   }
 
   #input(command: Init<typeof DraftCommandSchema>["command"], txId?: Uint8Array): Command {

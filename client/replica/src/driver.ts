@@ -63,7 +63,9 @@ export class Driver {
     instance: Instance,
   ) {
     this.role = new Role(settings, this);
-    this.transactions = new Transactions(this.rejections, audience(this));
+    this.transactions = new Transactions(this.rejections, audience(this), (value) => {
+      return this.feed({ case: "describe", value })?.described ?? value;
+    });
     this.persistence = new Persistence(store, persistenceEvents(this));
     this.engine = new Supervisor(module, instance, {
       trapped: (error) => this.#trapped(error),
@@ -77,8 +79,22 @@ export class Driver {
     if (contents.signedOut) return this.signedOut();
     this.persistence.opened(contents);
     this.loader.load(contents, []);
+    this.settings.organizations.onChange = () => {
+      this.feedOrganization();
+      this.publish();
+    };
     if (sharedAs === undefined) this.elected();
     else this.role.tabs = new Tabs(sharedAs, this.transactions.tab, tabEvents(this));
+  }
+
+  /** If the stored data is an organization's, waits briefly for a token, which could be another's. */
+  async confirmOrganization(): Promise<void> {
+    if (this.state.hasOrganization) await this.settings.organizations.checkBriefly().catch((error) => this.fail(error, true));
+  }
+
+  feedOrganization(): void {
+    const value = this.settings.organizations.current;
+    if (value !== undefined) this.feed({ case: "organization", value });
   }
 
   /** Throws if the replica is closed. */

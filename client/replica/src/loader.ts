@@ -18,6 +18,7 @@ export class Loader {
     if (isStarting) {
       driver.rejections.clear();
       driver.feed({ case: "start", value: { ...driver.settings.engine, generation: engine.generation } });
+      driver.feedOrganization();
       driver.feed({ case: "want", value: { scopes: driver.scopes.keys.map(scopeOf) } });
     }
     if (!engine.isRunning || !(whole || records.length || entries.length)) return;

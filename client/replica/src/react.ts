@@ -93,13 +93,13 @@ export function useDiff(name: string | Skip): Local<readonly Edit[]> {
 
 /**
  * Returns `replica.transact`, which throws `NOT_READY` while the provider has no replica. Below a {@link DraftProvider}, it
- * adds to the draft, which is checked only when committed.
+ * adds to the draft, whose edits are always checked.
  */
 export function useTransact<S extends Schema = Untyped>(): <D>(data: Checked<S, D>, options?: TransactOptions) => Transaction {
   const [replica, draft] = [useOptionalReplica(), useContext(DraftContext)];
   return useCallback(
     (data: unknown, options?: TransactOptions) => opened(replica, "disable editing until it is open")
-      .transact(data as TxData, draft === undefined ? options : { draft, strong: options?.strong }),
+      .transact(data as TxData, draft === undefined ? options : { draft, strong: options?.strong, label: options?.label }),
     [replica, draft],
   );
 }

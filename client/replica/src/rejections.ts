@@ -1,9 +1,9 @@
 /** The list of rejections: those that the engine keeps in the store, and those that exist only in this tab. */
-import { toBinary } from "@bufbuild/protobuf";
-import type { TxData, Value } from "annalsdb/browser";
-import { decode, embeddedError } from "annalsdb/internal";
+import { create, toBinary } from "@bufbuild/protobuf";
+import type { Entity, TxData, Value } from "annalsdb/browser";
+import { decode, embeddedError, encode, equal } from "annalsdb/internal";
 import type * as wire from "annalsdb/internal/annals/v1/value_pb.js";
-import type { Conflict, Edit, Rejection } from "./api.js";
+import type { Conflict, Edit, RejectedEdit, Rejection } from "./api.js";
 import * as pb from "./generated/annals/replica/v1/replica_pb.js";
 
 interface Kept {
@@ -47,10 +47,18 @@ export class Rejections {
     return this.#kept.has(id) && !this.#dismissed.has(id);
   }
 
-  /** Returns what the engine needs to resolve a rejection. */
-  settledOf(id: string): pb.Settled | undefined {
-    const bytes = this.#kept.get(id)?.settled;
-    return bytes && (decode.message(pb.SettledSchema, bytes) as pb.Settled);
+  /** Returns the current state of a rejection, unless it is dismissed, resolved or merged into a later one. */
+  get(id: string): Rejection | undefined {
+    return this.has(id) ? this.#kept.get(id)?.rejection : undefined;
+  }
+
+  /** Returns what the engine needs to resolve a rejection. It has the conflicts of `shown`, which may be outdated. */
+  settledOf(shown: Rejection): pb.Settled | undefined {
+    const kept = this.#kept.get(shown.id.text);
+    if (!kept) return undefined;
+    const settled = decode.message(pb.SettledSchema, kept.settled) as pb.Settled;
+    const current = (conflict: Conflict) => settled.conflicts[kept.rejection.conflicts.findIndex((it) => equal(it, conflict))];
+    return { ...settled, conflicts: shown.conflicts.map((conflict) => current(conflict) ?? messageOf(conflict)) };
   }
 
   apply({ dismissed, rejections }: Pick<pb.Output, "dismissed" | "rejections">): void {
@@ -62,7 +70,8 @@ export class Rejections {
   reported(settled: pb.Settled, data?: TxData): Rejection {
     const kept = settled.outcome && this.#kept.get(decode.uuid(settled.outcome.txId).text);
     const known = kept?.rejection ?? rejectionOf(settled);
-    const rejection = data ? { ...known, data } : known;
+    // A later rejection may have taken over some of the data.
+    const rejection = data && known.conflicts.length === settled.conflicts.length ? { ...known, data } : known;
     if (kept) [kept.rejection, this.#isStale] = [rejection, true];
     return rejection;
   }
@@ -123,10 +132,29 @@ export function dataOf(data: pb.Settled["data"]): TxData {
   return (data?.data.case === "forms" ? data.data.value.values.map(decode.value) : []) as TxData;
 }
 
-function rejectionOf({ outcome, data, conflicts }: pb.Settled): Rejection {
+export function rejectionOf({ outcome, data, conflicts, intent, description, committedDraft }: pb.Settled): Rejection {
   const [id, none] = [decode.uuid(outcome?.txId ?? new Uint8Array(16)), new Uint8Array()];
-  const error = embeddedError(outcome?.outcome.case === "rejected" ? outcome.outcome.value : none);
-  return { id, data: dataOf(data), error, conflicts: conflicts.flatMap(conflictOf) };
+  const { reason = "", edits = [], editedDraft } = description ?? {};
+  const name = editedDraft || committedDraft;
+  return {
+    id,
+    data: dataOf(data),
+    error: embeddedError(outcome?.outcome.case === "rejected" ? outcome.outcome.value : none),
+    reason,
+    label: intent?.label || undefined,
+    edits: edits.map(rejectedEditOf),
+    draft: name ? { name, action: editedDraft ? "edit" : "commit" } : undefined,
+    conflicts: conflicts.flatMap(conflictOf),
+  };
+}
+
+function rejectedEditOf({ entity, attribute, value, added }: pb.RejectedEdit): RejectedEdit {
+  return { entity: valueOf(entity) as Entity, attribute: attribute || null, value: valueOf(value), added };
+}
+
+function messageOf({ entity, attribute, theirs }: Conflict): pb.Conflict {
+  const mine = { entity: BigInt(entity), attribute };
+  return create(pb.ConflictSchema, { mine, theirs: theirs === null ? undefined : encode.value(theirs) });
 }
 
 function conflictOf({ mine, theirs }: pb.Conflict): Conflict[] {

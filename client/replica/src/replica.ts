@@ -27,6 +27,7 @@ export async function openReplica<S extends Schema = Untyped>(options: ReplicaOp
     const [module, open, contents] = await Promise.all([compile(options.wasm), opening, reading, joining]);
     const driver = new Driver(settings, open, module, await Instance.of(module));
     driver.start(contents, open.sharedAs);
+    await driver.confirmOrganization();
     return new LocalReplica(driver) as unknown as Replica<S>;
   } catch (error) {
     await opening.then((open) => open.close()).catch(() => {});
@@ -93,8 +94,10 @@ class LocalReplica extends LocalView implements Replica {
   }
 
   resolve(rejection: Rejection, data: TxData = [], options: ResolveOptions = {}): Transaction {
-    const { strong, onConflict, checked = true } = options;
-    return this.submit(data, { strong, onConflict, checked }, rejection);
+    const { strong, onConflict, checked = true, label } = options;
+    const isInDraft = rejection.draft?.action === "edit" && options.draft !== null;
+    const how = isInDraft ? { draft: rejection.draft.name } : { onConflict, checked };
+    return this.submit(data, { ...how, strong, label }, rejection);
   }
 
   signOut({ discard }: SignOutOptions = {}): Promise<void> {

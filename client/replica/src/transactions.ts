@@ -1,11 +1,11 @@
 /** The promises of this tab's transactions, and the reports of failed ones. */
 import { create } from "@bufbuild/protobuf";
-import { AnnalsError, Uuid, type Report, type TxData } from "annalsdb/browser";
+import { AnnalsError, type Report, type TxData } from "annalsdb/browser";
 import { decode, embeddedError, newTxId, raw, report, unknownOutcome, type WarningPolicy } from "annalsdb/internal";
 import type { Rejection, Transaction } from "./api.js";
 import * as pb from "./generated/annals/replica/v1/replica_pb.js";
 import { Deferred, guarded } from "./promises.js";
-import { dataOf, type Rejections } from "./rejections.js";
+import { rejectionOf, type Rejections } from "./rejections.js";
 import type { Entry } from "./stores/store.js";
 
 /** What the application has asked for. */
@@ -51,6 +51,7 @@ interface Failure {
 const TAB_BYTES = 4;
 /** As many as the queue can hold. */
 const OF_OTHERS_MAX = 10_000;
+const UNSTORED = "It could not be saved on this device.";
 
 /** Only `deliver` calls the application. */
 export class Transactions {
@@ -66,6 +67,8 @@ export class Transactions {
   constructor(
     private readonly rejections: Rejections,
     private readonly audience: Audience,
+    /** Adds the description of the engine, if that is running. */
+    private readonly describe: (settled: pb.Settled) => pb.Settled,
   ) {
     this.tab = tabOf(decode.uuid(this.newId()).text);
   }
@@ -96,8 +99,9 @@ export class Transactions {
     pending?.stored.reject(error);
     // The rejection that it was to resolve returns to the list.
     if (!pending || pending.isResolution) return pending?.committed.reject(error);
-    const settled = settledOf(pending.entry);
-    const rejection = { id: new Uuid(id), data: pending.data ?? dataOf(settled.data), error, conflicts: [] };
+    const settled = this.describe(settledOf(pending.entry));
+    const described = rejectionOf(settled);
+    const rejection = { ...described, data: pending.data ?? described.data, error, reason: UNSTORED };
     this.rejections.addLocal(rejection, settled);
     this.#failed.push({ rejection, pending });
   }
@@ -154,16 +158,17 @@ export class Transactions {
 
   #report({ rejection, settled, pending }: Failure): void {
     if (settled && this.audience.mayLoseRejections()) this.rejections.addLocal(rejection, settled);
-    // Another tab may have dismissed or resolved it already.
-    const isListed = () => this.rejections.has(rejection.id.text);
-    const tell = () => guarded(() => this.audience.onRejected?.(rejection));
-    const retried = rejection.conflicts.length && isListed() ? guarded(() => pending?.retry?.(rejection)) : undefined;
+    // Another tab may have dismissed or resolved it already, and an earlier handler may have changed its conflicts.
+    const listed = () => this.rejections.get(rejection.id.text);
+    const tell = (current = listed()) => current && guarded(() => this.audience.onRejected?.(current));
+    const current = listed();
+    const retried = current?.conflicts.length ? guarded(() => pending?.retry?.(current)) : undefined;
     if (retried) {
-      retried.stored.catch(() => isListed() && tell());
+      retried.stored.catch(() => tell());
       return pending?.committed.resolve(retried.committed);
     }
     pending?.committed.reject(rejection.error);
-    if (pending || (this.audience.isOwner() && isListed())) tell();
+    if (pending || this.audience.isOwner()) tell();
   }
 
   #take(id: string): Pending | undefined {
@@ -182,9 +187,9 @@ export class Transactions {
 
 /** Describes an entry that was never stored, so that a retry is tied to the same history. Its checks are left out. */
 function settledOf({ bytes }: Entry): pb.Settled {
-  const { txId, forms, checks, madeOn, era } = decode.message(pb.QueueEntrySchema, bytes) as pb.QueueEntry;
+  const { txId, forms, checks, madeOn, era, intent } = decode.message(pb.QueueEntrySchema, bytes) as pb.QueueEntry;
   const value = { values: forms?.values.slice(0, forms.values.length - checks) };
-  return create(pb.SettledSchema, { outcome: { txId }, data: { data: { case: "forms", value } }, madeOn, era });
+  return create(pb.SettledSchema, { outcome: { txId }, data: { data: { case: "forms", value } }, madeOn, era, intent });
 }
 
 function tabOf(id: string): string {

@@ -72,10 +72,10 @@ export class LocalView extends LocalReader implements View {
 
   /** Queues the data of the application, which may resolve a rejection. */
   protected submit(data: TxData, options: TransactOptions, rejection?: Rejection): Transaction {
-    const { strong, onConflict, checked = onConflict !== undefined, draft = this.source.draft } = options;
+    const { strong, onConflict, checked = onConflict !== undefined, draft = this.source.draft, label } = options;
     if (draft !== undefined && (checked || !draft)) {
-      const message = draft ? "an edit of a draft cannot be checked" : "the name of the draft is empty";
-      throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint: "a draft is checked when it is committed" });
+      const message = draft ? "an edit of a draft takes neither checked nor onConflict" : "the name of the draft is empty";
+      throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint: "the edits of a draft are always checked" });
     }
     const [{ rejections }, id] = [this.driver, rejection?.id.text];
     this.driver.checkOpen();
@@ -83,18 +83,19 @@ export class LocalView extends LocalReader implements View {
       const [message, hint] = ["the rejection has already been dismissed or resolved", "pass one of status.rejections"];
       throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint });
     }
-    const resolves = id === undefined ? id : rejections.settledOf(id);
+    const resolves = rejection && rejections.settledOf(rejection);
     const retry: Intent["retry"] = (failed) => {
       const next = onConflict?.(failed.conflicts);
       return next && this.submit(next, options, failed);
     };
     const encoded = encode.transaction(data);
     const command = (txId: Uint8Array): Command => {
-      return { case: "transact", value: { txId, data: encoded, strong, checked, draft, resolves } };
+      const hasHandler = onConflict !== undefined;
+      return { case: "transact", value: { txId, data: encoded, strong, checked, draft, resolves, label, hasHandler } };
     };
     const source = { data: data instanceof Edn ? data.text : undefined };
-    const intent = { data: resolves?.conflicts.length ? undefined : data, retry, resolves: id };
-    return this.enqueue(command, draft ? {} : intent, source);
+    const intent = { data: draft || resolves?.checks || rejection?.draft ? undefined : data, retry, resolves: id };
+    return this.enqueue(command, intent, source);
   }
 
   #subscribe<T>(subject: Subject): LocalSubscription<T> {

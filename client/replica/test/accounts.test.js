@@ -140,3 +140,21 @@ test("tabs with tokens of different organizations do not share a store", async (
   await until(first, () => first.status.pending);
   assert.deepEqual([first.status.error.code, apart.status.pending], ["UNREACHABLE", 0]);
 });
+
+test("a token function that returns another organization gets neither the predictions nor the queue", async (t) => {
+  let org_id = "a";
+  const [db, store] = [await database(), memoryStore()];
+  // The server rejects these tokens, but only after the replica has opened a connection with them.
+  const options = { store, user: "ana", token: async () => jwt({ sub: "ana", org_id }) };
+  const first = await open(t, db, options);
+  await until(first, () => first.status.error?.code === "UNAUTHENTICATED");
+  await first.transact([task("a")]).stored;
+  await first.close();
+  org_id = "b";
+  const second = await open(t, db, options);
+  assert.equal(second.status.era, 1);
+  await until(second, () => second.status.rejections.length);
+  const [{ error, data }] = second.status.rejections;
+  assert.deepEqual([error.code, data[0]["task/title"]], ["CONFIG", "a"]);
+  assert.match(error.hint, /option organization/);
+});

@@ -1,10 +1,10 @@
 // Rejections are kept until they are dismissed or resolved.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { add, cas, memoryStore } from "../dist/index.js";
+import { DRAFT_SCHEMA, add, cas, memoryStore, retractEntity } from "../dist/index.js";
 import { fileStore } from "../dist/node.js";
 import { browser } from "./browser.js";
-import { caughtUp, database, directory, gate, intercepted, loaded, offline, open, quota, task, until } from "./fixtures.js";
+import { Network, caughtUp, database, directory, gate, intercepted, loaded, offline, open, quota, task, until } from "./fixtures.js";
 
 const A = ["task/code", "a"];
 const FAILING = [cas(A, "task/title", "wrong", "b")];
@@ -137,4 +137,78 @@ test("a tab that was frozen does not resolve a conflict that another has resolve
   thaw();
   await assert.rejects(committed, { code: "CAS_FAILED" });
   assert.deepEqual([onConflict.mock.callCount(), ids(tab)], [0, []]);
+});
+
+test("a conflict follows the value, and a choice on an outdated one is rejected", async (t) => {
+  const { db, replica } = await conflicted(t);
+  const [shown] = replica.status.rejections;
+  await db.transact([add(A, "task/title", "newer")]);
+  await until(replica, () => replica.status.rejections[0].conflicts[0].theirs === "newer");
+  await assert.rejects(replica.resolve(shown, [add(A, "task/title", "mine")]).committed, { code: "CAS_FAILED" });
+  const [again] = replica.status.rejections;
+  assert.deepEqual(again.conflicts.map(({ base, mine, theirs }) => [base, mine, theirs]), [["theirs", "mine", "newer"]]);
+  await replica.resolve(again, [add(A, "task/title", "mine")]).committed;
+  assert.deepEqual(await fields(db), { "task/title": "mine", "task/points": 2 });
+});
+
+test("successive edits of a value are reported as one conflict", async (t) => {
+  const [db, heard] = [await database([task("a")]), []];
+  const [replica, network] = await offline(t, db, { onRejected: (rejection) => heard.push(rejection) });
+  const sent = ["one", "two"].map((title) => replica.transact([add(A, "task/title", title)], { checked: true, label: title }));
+  await db.transact([add(A, "task/title", "theirs")]);
+  network.connect();
+  for (const { committed } of sent) await assert.rejects(committed, { code: "CAS_FAILED" });
+  const [{ label, conflicts: [{ base, mine, theirs }] }] = replica.status.rejections;
+  assert.deepEqual([ids(replica), label, base, mine, theirs], [[sent[1].id], "two", "a", "two", "theirs"]);
+  assert.equal(heard.at(-1), replica.status.rejections[0]);
+});
+
+test("the handlers of successive edits lose no increment", async (t) => {
+  const db = await database([{ ...task("a"), "task/points": 0 }]);
+  const [replica, network] = await offline(t, db);
+  const onConflict = ([{ entity, attribute, theirs }]) => [add(entity, attribute, theirs + 1)];
+  const sent = [1, 2, 3].map((points) => replica.transact([add(A, "task/points", points)], { onConflict }));
+  await db.transact([add(A, "task/points", 10)]);
+  network.connect();
+  await Promise.all(sent.map(({ committed }) => committed));
+  assert.deepEqual([(await fields(db))["task/points"], ids(replica)], [13, []]);
+});
+
+test("a rejection has its label, its edits and a reason, also if it could not be stored", async (t) => {
+  let isFull = false;
+  const db = await database([task("a")]);
+  const store = intercepted(memoryStore(), (method) => isFull && method === "append" && Promise.reject(quota()));
+  const [replica, network] = await offline(t, db, { store });
+  const entity = replica.pull("[:db/id]", A).value["db/id"];
+  const late = replica.transact([add(entity, "task/title", "typed")], { label: "Rename a" });
+  await late.stored;
+  isFull = true;
+  await assert.rejects(replica.transact([retractEntity(entity)], { label: "Delete a" }).stored);
+  await db.transact([retractEntity(entity)]);
+  network.connect();
+  await assert.rejects(late.committed, { code: "ENTITY_NOT_FOUND" });
+  const [unstored, rejected] = replica.status.rejections;
+  assert.deepEqual([unstored.label, unstored.edits], ["Delete a", [{ entity, attribute: null, value: null, added: false }]]);
+  assert.deepEqual([rejected.label, rejected.edits], ["Rename a", [{ entity, attribute: "task/title", value: "typed", added: true }]]);
+  assert.match(unstored.reason, /could not be saved/);
+  assert.match(rejected.reason, /has been deleted/);
+});
+
+test("the edit of a draft that is gone reaches the database only on request", async (t) => {
+  const db = await database([task("a")]);
+  await db.transact(DRAFT_SCHEMA);
+  const network = new Network();
+  const replica = await loaded(t, db, { WebSocket: network.WebSocket });
+  const draft = replica.draft("plan");
+  await Promise.all([draft.scope().loaded, draft.create().committed]);
+  network.disconnect();
+  const { committed } = draft.transact([add(A, "task/title", "late")]);
+  await db.transact([retractEntity(["draft/name", "plan"])]);
+  network.connect();
+  await assert.rejects(committed, { code: "NOT_AN_ENTITY" });
+  const [rejection] = replica.status.rejections;
+  assert.deepEqual([rejection.draft, rejection.edits[0].value], [{ name: "plan", action: "edit" }, "late"]);
+  assert.throws(() => replica.resolve(rejection, rejection.data), { code: "NOT_AN_ENTITY" });
+  await replica.resolve(rejection, rejection.data, { draft: null }).committed;
+  assert.deepEqual([await fields(db), ids(replica)], [{ "task/title": "late" }, []]);
 });

@@ -180,6 +180,21 @@ test("a draft whose base has changed is not committed, and can be discarded", as
   assert.deepEqual([await titlesOn(db), await db.query("[:find ?e :where [?e :draft.edit/key]]").all()], [["theirs"], []]);
 });
 
+test("a single edit can be removed from a draft", async (t) => {
+  const db = await withTask();
+  await db.transact(DRAFT_SCHEMA);
+  const draft = (await loaded(t, db)).draft("plan");
+  await draft.scope().loaded;
+  draft.create();
+  draft.transact([add(A, "task/title", "edited"), add(A, "task/points", 2)]);
+  const [points, title] = draft.diff();
+  draft.remove([points]);
+  assert.deepEqual(draft.diff(), [title]);
+  assert.throws(() => draft.remove([points]), { code: "CAS_FAILED" });
+  await draft.commit().committed;
+  assert.deepEqual(await db.pull("[:task/title :task/points]", A), { "task/title": "edited", "task/points": 1 });
+});
+
 test("the draft schema is that of the engine", () => {
   const file = readFileSync(new URL("../../annals-replica/drafts.edn", import.meta.url), "utf8");
   assert.equal(DRAFT_SCHEMA.text.trim(), file.replace(/^;.*/gm, "").trim());

@@ -1,5 +1,6 @@
 /**
- * Keeps tabs from sharing a store if their JWTs name different organizations. Each tab holds a Web Lock whose name has its
+ * Finds the organization that the JWTs name, if the application has not. The engine keeps the data and the transactions of
+ * one from reaching another. Tabs with different ones cannot share a store, so each tab holds a Web Lock whose name has its
  * claims, which the others see even while it is frozen.
  */
 import { AnnalsError, type AccessKey } from "annalsdb/browser";
@@ -12,6 +13,10 @@ const CLAIMS = ["org_id", "org", "org_code", "organization", "organization_id", 
 const TOKEN_MS = 1000;
 
 export class Organizations {
+  /** The organization of the latest JWT that was admitted, or "" if that names none. */
+  current?: string;
+  /** Called when `current` has changed, before the JWT is used. */
+  onChange?: () => void;
   readonly #locks: LockManager | undefined = globalThis.navigator?.locks;
   readonly #id = crypto.getRandomValues(new Uint32Array(2)).join("-");
   /** The start of the names of the locks, while this tab shares a store. */
@@ -26,26 +31,46 @@ export class Organizations {
 
   /** Throws if this tab must not use the store with this name. */
   async join(sharedAs?: string): Promise<void> {
-    if (sharedAs === undefined || this.token === undefined || !this.#locks) return;
-    this.#prefix = `${sharedAs} organization `;
+    if (this.token === undefined) return;
+    if (sharedAs !== undefined && this.#locks) this.#prefix = `${sharedAs} organization `;
     if (typeof this.token === "string") return this.admit(this.token);
-    if ((await this.#others()).length) await within(TOKEN_MS, this.check());
+    if ((await this.#others()).length) await this.checkBriefly();
+  }
+
+  /** As `check`, but stops waiting for a token that takes long. */
+  async checkBriefly(): Promise<void> {
+    await within(TOKEN_MS, this.check());
   }
 
   /** Gets a token and admits it, unless this tab has had one. A tab without the connection has no other use for it. */
   check(): Promise<void> {
     const { token } = this;
-    if (this.#prefix === undefined || this.#own !== undefined || typeof token !== "function") return Promise.resolve();
+    if (this.current !== undefined || typeof token !== "function") return Promise.resolve();
     const retryLater = () => void (this.#checking = undefined);
-    return (this.#checking ??= Promise.resolve().then(token).then((given) => this.admit(given), retryLater));
+    // The connection may have got a newer token meanwhile.
+    const admit = (given: string) => (this.current === undefined ? this.admit(given) : undefined);
+    return (this.#checking ??= Promise.resolve().then(token).then(admit, retryLater));
   }
 
   /** Throws if another tab has a token of another organization. */
   async admit(token: string): Promise<void> {
-    if (this.#prefix === undefined) return;
-    const claims = claimsOf(token) ?? {};
+    const claims = this.token === undefined ? undefined : claimsOf(token);
+    if (!claims) return;
     const present = CLAIMS.filter((name) => claims[name] != null);
     const own = Object.fromEntries(present.map((name) => [name, JSON.stringify(claims[name])]));
+    if (this.#prefix !== undefined) await this.#compareWithTabs(own);
+    const [before, [current = ""]] = [this.current, Object.values(own)];
+    this.current = current;
+    if (current !== before) this.onChange?.();
+  }
+
+  close(): void {
+    this.#prefix = undefined;
+    this.#held.abort();
+  }
+
+  async #compareWithTabs(own: Record<string, string>): Promise<void> {
+    const present = Object.keys(own);
     if (JSON.stringify(own) === this.#own) return;
     this.#own = JSON.stringify(own);
     this.#held.abort();
@@ -61,11 +86,6 @@ export class Organizations {
       const hint = "pass the option organization, which gives each organization its own store";
       throw new AnnalsError("incorrect", "CONFIG", `${message}, but the option organization is not set`, { hint });
     }
-  }
-
-  close(): void {
-    this.#prefix = undefined;
-    this.#held.abort();
   }
 
   #announce(name: string): Promise<void> {
