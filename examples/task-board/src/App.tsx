@@ -6,7 +6,7 @@ import { Connection } from "./Connection";
 import { DraftPanel, DraftTabs } from "./Drafts";
 import { Problems } from "./Problems";
 import { DRAFTS, TEAM_ITEMS, type Account, type DraftRow } from "./model";
-import { Avatar, Icon } from "./parts";
+import { Avatar, Icon, ignoreRepeatedClick } from "./parts";
 import { signOut } from "./session";
 
 export function App({ account: { user, team } }: { account: Account }) {
@@ -17,7 +17,7 @@ export function App({ account: { user, team } }: { account: Account }) {
   // When someone commits or discards the selected draft, this falls back to the main board.
   const draft = drafts.find(({ name }) => name === selected);
   return (
-    <>
+    <div onClickCapture={ignoreRepeatedClick}>
       <header>
         <span className="logo"><Icon name="board" /></span>
         <h1>{team} team</h1>
@@ -31,15 +31,15 @@ export function App({ account: { user, team } }: { account: Account }) {
             <DraftTabs team={team} drafts={drafts} selected={draft?.name} onSelect={select} />
             {draft && <DraftPanel {...draft} />}
             <DraftProvider name={draft?.name}>
-              {/* After a restore of the database, an id may name another task, so a half-typed title must not stay with it. */}
-              <Board key={era} team={team} />
+              {/* After a restore of the database, an id may name another task, so the board starts again. */}
+              <Board key={`${era}/${draft?.name}`} team={team} draft={draft?.name} />
             </DraftProvider>
           </>
         ) : (
           <p className="empty">{scope.error?.message ?? "Loading the board. The first visit needs a connection."}</p>
         )}
       </main>
-      <Problems />
-    </>
+      <Problems drafts={scope.status === "ready" ? drafts : undefined} />
+    </div>
   );
 }

@@ -1,8 +1,9 @@
 // Creating, choosing, reviewing and committing drafts.
-import type { Edit, Value } from "annalsdb-replica";
+import type { Edit } from "annalsdb-replica";
 import { useDiff, usePull, useReplica } from "annalsdb-replica/react";
-import { COLUMNS, TASK, type DraftRow, type Task } from "./model";
-import { AddField, Icon } from "./parts";
+import { useState } from "react";
+import { TASK, show, type DraftRow, type Task } from "./model";
+import { AddField, Icon, IconButton } from "./parts";
 import type { Schema } from "./schema";
 
 interface TabsProps {
@@ -14,6 +15,7 @@ interface TabsProps {
 
 export function DraftTabs({ team, drafts, selected, onSelect }: TabsProps) {
   const replica = useReplica<Schema>();
+  const [text, setText] = useState("");
   function create(title: string) {
     // Names are unique in the whole database, so they are not left to users.
     const name = crypto.randomUUID();
@@ -26,7 +28,7 @@ export function DraftTabs({ team, drafts, selected, onSelect }: TabsProps) {
       {drafts.map(({ name, title }) => (
         <button key={name} aria-pressed={name === selected} onClick={() => onSelect(name)}><Icon name="draft" /> {title}</button>
       ))}
-      <AddField label="New draft" onAdd={create} />
+      <AddField label="New draft" text={text} onType={setText} onAdd={create} />
     </nav>
   );
 }
@@ -34,7 +36,8 @@ export function DraftTabs({ team, drafts, selected, onSelect }: TabsProps) {
 export function DraftPanel({ name, title }: DraftRow) {
   const replica = useReplica();
   const { data: edits, error } = useDiff(name);
-  const tasks = [...new Set(edits.map(({ entity }) => entity))];
+  const tasks = [...Map.groupBy(edits, ({ entity }) => entity)];
+  const remove = (removed: Edit[]) => replica.draft(name).remove(removed);
   return (
     <section className="draft" aria-label="Draft">
       <div>
@@ -45,27 +48,27 @@ export function DraftPanel({ name, title }: DraftRow) {
         <button onClick={() => replica.draft(name).discard()}>Discard</button>
         <button className="primary" disabled={!edits.length} onClick={() => replica.draft(name).commit()}>Commit</button>
       </div>
-      <ul>{tasks.map((id) => <Change key={id} edits={edits.filter(({ entity }) => entity === id)} />)}</ul>
+      <ul>{tasks.map(([id, own]) => <Change key={id} edits={own} onRemove={remove} />)}</ul>
     </section>
   );
 }
 
 /** The edits of one task. */
-function Change({ edits }: { edits: Edit[] }) {
+function Change({ edits, onRemove }: { edits: Edit[]; onRemove: (edits: Edit[]) => void }) {
   const task = usePull<Task>(TASK, edits[0].entity).data;
   const title = edits.find(({ attribute }) => attribute === "item/title");
-  if (title?.base === null) return <li><b className="tag added">Added</b> {`${title.value}`}</li>;
-  if (title?.value === null) return <li><b className="tag deleted">Deleted</b> {`${title.base}`}</li>;
+  const remove = (removed: Edit[]) => <IconButton icon="close" label="Remove from the draft" onClick={() => onRemove(removed)} />;
+  if (title?.base === null) return <li><b className="tag added">Added</b> {`${title.value}`}{remove(edits)}</li>;
+  if (title?.value === null) return <li><b className="tag deleted">Deleted</b> {`${title.base}`}{remove(edits)}</li>;
   return (
     <li>
       <b className="tag changed">Changed</b> {task?.["item/title"] ?? "A deleted task"}
-      {edits.map(({ attribute, base, value }) => (
-        <span key={attribute}><del>{show(attribute, base)}</del> <Icon name="right" /> <ins>{show(attribute, value)}</ins></span>
+      {edits.map((edit) => (
+        <span key={edit.attribute}>
+          <del>{show(edit.attribute, edit.base)}</del> <Icon name="right" /> <ins>{show(edit.attribute, edit.value)}</ins>
+          {remove([edit])}
+        </span>
       ))}
     </li>
   );
-}
-
-function show(attribute: string, value: Value): string {
-  return attribute === "task/column" ? COLUMNS[`${value}`] : `${value ?? "No owner"}`;
 }

@@ -1,5 +1,5 @@
 // Small components that know nothing about the database.
-import { useState, type FormEvent } from "react";
+import type { FormEvent, MouseEvent, ReactNode } from "react";
 import { ACCOUNTS } from "./model";
 
 const ICONS = {
@@ -25,18 +25,57 @@ export function Avatar({ user }: { user?: string }) {
   return <span className={`avatar avatar-${at}`} aria-hidden>{user && user[0] + user.at(-1)}</span>;
 }
 
+/** The second click of a double click would press the button that has taken the place of the first. */
+export function ignoreRepeatedClick(event: MouseEvent): void {
+  if (event.detail > 1 && (event.target as Element).closest("button")) event.stopPropagation();
+}
+
+interface AddFieldProps {
+  label: string;
+  text: string;
+  onType: (text: string) => void;
+  onAdd: (text: string) => void;
+}
+
 /** A field that submits its text on Enter. */
-export function AddField({ label, onAdd }: { label: string; onAdd: (text: string) => void }) {
-  const [text, setText] = useState("");
+export function AddField({ label, text, onType, onAdd }: AddFieldProps) {
   function submit(event: FormEvent) {
     event.preventDefault();
     if (text.trim()) onAdd(text.trim());
-    setText("");
+    onType("");
   }
   return (
     <form className="add" onSubmit={submit}>
       <Icon name="plus" />
-      <input aria-label={label} placeholder={label} value={text} onChange={({ target }) => setText(target.value)} />
+      <input aria-label={label} placeholder={label} value={text} onChange={({ target }) => onType(target.value)} />
     </form>
+  );
+}
+
+export function Notice({ title, onClose, children }: { title: string; onClose?: () => void; children: ReactNode }) {
+  return (
+    <div className="notice" role="alert">
+      <h2>{title} {onClose && <IconButton icon="close" label="Dismiss" onClick={onClose} />}</h2>
+      {children}
+    </div>
+  );
+}
+
+interface ChoiceProps {
+  mine: string;
+  theirs: string;
+  onMine: () => void;
+  onTheirs: () => void;
+  children: ReactNode;
+}
+
+export function Choice({ mine, theirs, onMine, onTheirs, children }: ChoiceProps) {
+  return (
+    <div className="notice conflict" role="alert">
+      <h2>Someone else also changed this task</h2>
+      <p>{children}</p>
+      <button onClick={onMine}><small>Keep mine</small> {mine}</button>
+      <button onClick={onTheirs}><small>Keep theirs</small> {theirs}</button>
+    </div>
   );
 }

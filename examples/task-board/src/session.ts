@@ -6,8 +6,9 @@ import { ACCOUNTS } from "./model";
 /** The account of this tab. It is in session storage, so that two windows can use different accounts. */
 export const account = ACCOUNTS.find(({ user }) => user === sessionStorage.getItem("user"));
 
-/** Shows the board of `user`, or the sign-in page if that is empty. */
+/** Shows the board of `user`, or the sign-in page if that is empty. The next user must not get the text of the previous. */
 export function switchUser(user: string): void {
+  sessionStorage.clear();
   sessionStorage.setItem("user", user);
   location.reload();
 }
