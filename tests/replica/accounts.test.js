@@ -4,7 +4,7 @@ import { generateKeyPairSync, sign } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { after, test } from "node:test";
-import { Edn } from "annalsdb";
+import { Edn, retractEntity } from "annalsdb";
 import { launch, until } from "./browser.js";
 import { startDurableNotes, startSite } from "./servers.js";
 
@@ -60,6 +60,32 @@ test("a user can edit an entity whose creation is still pending", async () => {
     return window.replica.transact([{ "db/id": tempids.new, "note/label": "zenith design" }]).committed;
   });
   assert.ok((await annals.labels()).includes("zenith design"));
+});
+
+test("without the option organization, a switch passes neither rows nor edits to the next organization", async () => {
+  const page = await browser.open(site.urlWith({ token: jwt("acme") }));
+  await until(page, "status.complete");
+  site.setOnline(false);
+  await create(page, "acme offer", "acme");
+  await page.goto(site.urlWith({ token: jwt("zenith") }));
+  await until(page, "status.pending === 1");
+  assert.deepEqual(await page.evaluate("labels()"), []);
+  site.setOnline(true);
+  await until(page, "status.complete && status.rejections.length === 1");
+  assert.deepEqual(await page.evaluate("labels()"), ["zenith design", "zenith offer", "zenith plan"]);
+  const rejection = await page.evaluate("replica.status.rejections.map(({ error, edits }) => [error.code, edits[0].value])");
+  assert.deepEqual(rejection, [["CONFIG", "acme offer"]]);
+
+  await page.goto(site.urlWith({ token: jwt("acme") }));
+  await until(page, "status.complete");
+  const { tempids } = await page.evaluate(() => {
+    const [kept] = window.replica.status.rejections;
+    return window.replica.resolve(kept, kept.data).committed;
+  });
+  assert.deepEqual(await page.evaluate("labels()"), ["acme offer", "acme plan"]);
+  await annals.db.transact(Object.values(tempids).map((id) => retractEntity(id)));
+  await page.evaluate("replica.signOut()");
+  await page.close();
 });
 
 test("sign-out refuses to lose an edit of another tab, and with discard erases one store in all tabs", async () => {

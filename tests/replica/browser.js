@@ -38,6 +38,15 @@ export async function launch(profile) {
   };
 }
 
+/** Chromium caches the free space, so this must precede the first write. Returns a function that changes the quota. */
+export async function limitStorage(browser, url, bytes) {
+  const settings = await browser.open("about:blank");
+  const session = await settings.context().newCDPSession(settings);
+  const set = (quotaSize) => session.send("Storage.overrideQuotaForOrigin", { origin: new URL(url).origin, quotaSize });
+  await set(bytes);
+  return set;
+}
+
 /** Waits until the expression is true in the page of page/page.js. It can use `status`. */
 export async function until(page, expression) {
   await page.waitForFunction(`window.replica && ((status) => ${expression})(replica.status)`, null, { polling: 20 }).catch(async () => {

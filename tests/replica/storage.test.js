@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 import { retractEntity } from "annalsdb";
-import { launch, until } from "./browser.js";
+import { launch, limitStorage, until } from "./browser.js";
 import { startNotes, startSite } from "./servers.js";
 
 const QUOTA_BYTES = 300_000;
@@ -14,17 +14,8 @@ const annals = await startNotes();
 const site = await startSite(annals);
 const browser = await launch("full");
 after(() => browser.close());
-const setQuota = await limit(browser, QUOTA_BYTES);
+const setQuota = await limitStorage(browser, site.url, QUOTA_BYTES);
 const page = await browser.open(site.url);
-
-/** Chromium caches the free space, so this must precede the first write. Returns a function that changes the quota. */
-async function limit(browser, bytes) {
-  const settings = await browser.open("about:blank");
-  const session = await settings.context().newCDPSession(settings);
-  const set = (quotaSize) => session.send("Storage.overrideQuotaForOrigin", { origin: new URL(site.url).origin, quotaSize });
-  await set(bytes);
-  return set;
-}
 
 const tooLarge = () => randomBytes(2 * QUOTA_BYTES).toString("base64");
 const create = (label, text) => page.evaluate((edit) => window.edit([edit]), { serial: label, action: "create", label, text });
@@ -72,7 +63,7 @@ test("an edit that is made while the page unloads is kept if the store is idle",
 test("a queue that fills the quota drains, also after a reload", async (t) => {
   const other = await launch("filled");
   t.after(() => other.close());
-  await limit(other, QUOTA_BYTES);
+  await limitStorage(other, site.url, QUOTA_BYTES);
   site.setOnline(true);
   // The confirmed data of the earlier tests alone would exceed the quota.
   await annals.db.transact([retractEntity(await annals.db.query('[:find ?note . :where [?note :note/label "received"]]').first())]);
