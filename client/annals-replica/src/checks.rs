@@ -76,9 +76,10 @@ pub(crate) fn of_prediction(
     body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
 }
 
-/// Whether the form `check` compares a value. The others guard and remove a draft.
+/// Whether the form `check` compares a value, or an edit of a draft. The others guard and remove a draft or an edit.
 pub(crate) fn is_of_value(check: &wire::Value) -> bool {
-    forms::items(check).get(1).and_then(forms::entity_of).is_some()
+    let [operation, entity, ..] = forms::items(check) else { return false };
+    forms::name(operation) == "db/cas" || forms::entity_of(entity).is_some()
 }
 
 /// Removes the base of `conflict`, and replaces the other user's value by that in `db`.

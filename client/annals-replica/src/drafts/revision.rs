@@ -144,28 +144,22 @@ impl Revision {
     pub(crate) fn resolve(
         self,
         draft: &Draft<'_>,
-        (shown, chosen): (&[Conflict], Revision),
+        shown: &[Conflict],
+        chosen: Revision,
         db: &Db,
         ids: &mut Ids,
     ) -> Revision {
-        let (mut writes, mut spared) = (BTreeMap::new(), BTreeSet::new());
+        let is_asserted = |write: &&Write| !write.edit.value.is_nil();
+        let updated: BTreeSet<String> = self.writes.values().filter(is_asserted).map(Write::entity).collect();
         let field = |it: &Conflict| it.mine.as_ref().map(|mine| (mine.entity, mine.attribute.clone()));
-        let mut deleted: BTreeMap<String, bool> = BTreeMap::new();
+        let (mut writes, mut spared) = (BTreeMap::new(), BTreeSet::new());
         for (key, mut write) in self.writes {
-            let (current, entity) = (write.conflict(&key, draft, db, ids), write.edit.entity.to_string());
-            *deleted.entry(entity.clone()).or_insert(true) &= write.edit.value.is_nil();
+            let current = write.conflict(&key, draft, db, ids);
             if let Some(conflict) = shown.iter().find(|it| field(it) == field(&current)) {
-                write = if forms::is_same(conflict.theirs.as_ref(), current.theirs.as_ref()) {
-                    let edit = draft.edits.get(&key).cloned().unwrap_or_else(|| write.edit.undone());
-                    Write { edit, expected: Expected::of(draft, &key) }
-                } else {
-                    // The draft does not have this edit, so the transaction is rejected with the newer value.
-                    let edit = Edit { value: stored_form(conflict.theirs.as_ref(), ids), ..write.edit };
-                    Write { expected: Expected::Text(edit.text()), edit }
-                };
-                spared.extend(
-                    (!chosen.writes.get(&key).unwrap_or(&write).edit.value.is_nil()).then_some(entity),
-                );
+                let is_current = forms::is_same(conflict.theirs.as_ref(), current.theirs.as_ref());
+                write = if is_current { write.yielding(draft, &key) } else { write.outdated(conflict, ids) };
+                let outcome = chosen.writes.get(&key).unwrap_or(&write);
+                spared.extend(Some(outcome).filter(is_asserted).map(Write::entity));
             } else if shown.is_empty() && !chosen.writes.contains_key(&key) {
                 continue;
             } else if write.expected == Expected::Anything {
@@ -173,9 +167,9 @@ impl Revision {
             }
             writes.insert(key, write);
         }
-        // A deletion is a retraction of each value, and must not be applied in part.
-        spared.retain(|entity| deleted[entity]);
-        writes.retain(|_, it| !(it.edit.value.is_nil() && spared.contains(&it.edit.entity.to_string())));
+        // A deletion is a retraction of each value, so all are dropped if the entity keeps a conflicting one.
+        let spared = &spared - &updated;
+        writes.retain(|_, write| !(write.edit.value.is_nil() && spared.contains(&write.entity())));
         let mut resolved = Revision { draft: self.draft, writes };
         resolved.extend(chosen);
         resolved
@@ -195,6 +189,22 @@ impl Revision {
 }
 
 impl Write {
+    fn entity(&self) -> String {
+        self.edit.entity.to_string()
+    }
+
+    /// The write that keeps what `draft` has under `key`, and fails if that changes.
+    fn yielding(self, draft: &Draft<'_>, key: &str) -> Write {
+        let edit = draft.edits.get(key).cloned().unwrap_or_else(|| self.edit.undone());
+        Write { edit, expected: Expected::of(draft, key) }
+    }
+
+    /// The write that expects the other value of `shown`. The draft no longer has that, so it fails with a new conflict.
+    fn outdated(self, shown: &Conflict, ids: &Ids) -> Write {
+        let edit = Edit { value: stored_form(shown.theirs.as_ref(), ids), ..self.edit };
+        Write { expected: Expected::Text(edit.text()), edit }
+    }
+
     /// The edit, with the value that it replaces in the view of the draft as its base.
     fn in_view(&self) -> Edit {
         let replaced = if let Expected::Text(text) = &self.expected { Edit::parse(text).ok() } else { None };

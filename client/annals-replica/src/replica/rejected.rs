@@ -143,7 +143,8 @@ impl Replica {
         };
         Ok(rejected.resolve(
             &draft,
-            (&rejection.conflicts, chosen),
+            &rejection.conflicts,
+            chosen,
             &self.prediction.db,
             &mut self.predictor.ids,
         ))

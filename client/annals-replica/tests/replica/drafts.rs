@@ -378,3 +378,15 @@ fn a_removal_does_not_leave_a_reference_to_nothing() {
     edit(&mut one, r#"[{:task/code "a" :task/owner {:person/name "Cy"}}]"#);
     assert_eq!(remove(&mut one, "person/name"), Err(Code::TempidNotAnEntity));
 }
+
+#[test]
+fn a_rejected_edit_loses_the_edit_that_it_replaced_with_the_right_to_read_it() {
+    let (server, mut one, mut two) = shared_draft();
+    edit(&mut one, &retitle("theirs"));
+    one.sync();
+    edit(&mut two, &retitle("mine"));
+    two.sync();
+    server.0.borrow_mut().revoked.insert("ana".to_owned());
+    while two.update(0) || two.receive() || two.flush() {}
+    assert_eq!(["mine", "planned", "theirs"].map(|text| two.store.contains(text)), [true, false, false]);
+}
