@@ -45,6 +45,11 @@ def tags(release: Release) -> list[str]:
     return [pod.spec["containers"][0]["image"].split(":")[1] for pod in pods]
 
 
+def transactor_tags(release: Release) -> list[str]:
+    """Also of the pods that do not run."""
+    return [tag_of(pod) for pod in release.server.listed("pods") if "-transactor-" in pod["metadata"]["name"]]
+
+
 def check_console(release: Release) -> None:
     """Sends the requests of a browser to the port that `kubectl port-forward` would connect to."""
     (block,) = command_blocks(MANUAL, "The console")
@@ -94,18 +99,13 @@ def test_the_manual_leads_from_a_laptop_installation_to_its_removal(tmp_path: Pa
 def test_the_runbook_repairs_an_installation_with_a_wrong_image(tmp_path: Path) -> None:
     """Must precede the shared cluster too."""
     _, repair, delete = runbook_blocks("Upgrade and roll back")
-
-    def images() -> list[str]:
-        pods = [pod for pod in release.server.listed("pods") if "-transactor-" in pod["metadata"]["name"]]
-        return [tag_of(pod) for pod in pods]
-
     with control_plane(tmp_path) as release:
         release.shell("helm install annals deploy/helm/annals --set image.tag=wrong")
-        wait_for("all transactors are pending", lambda: images() == 3 * ["wrong"])
+        wait_for("all transactors are pending", lambda: transactor_tags(release) == 3 * ["wrong"])
         with pytest.raises(AssertionError, match=r"only 0 of 3 pods .* xargs -r kubectl delete pod -n db"):
             release.shell(f"{CHANGE} --set image.tag=next")
         notes = release.shell(f"{repair.strip()} --set image.tag=next")
-        wait_for("the rolling update has begun", lambda: "next" in images())
+        wait_for("the rolling update has begun", lambda: "next" in transactor_tags(release))
         release.shell(delete)
         release.settle()
         release.cluster.expect_voters(3)
