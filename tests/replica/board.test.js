@@ -197,7 +197,7 @@ test("a draft is not committed while it contradicts the main board", async () =>
   await status(second, "Synced");
   await status(first, "Synced");
   await button(first, "Commit").click();
-  await first.getByRole("alert").getByText("The draft was not committed").waitFor();
+  await first.getByRole("alert").getByText("Your commit of the draft was rejected").waitFor();
   await button(first, "Dismiss").click();
   await card(second, "Print posters").getByLabel("Owner").selectOption("");
   await status(second, "Synced");
@@ -309,7 +309,7 @@ test("a draft that changes a deleted task is committed once that change is remov
 });
 
 for (const action of ["Commit", "Discard"]) {
-  test(`text that is being typed in a draft is handed back, and not saved, after a teammate's ${action}`, async () => {
+  test(`text that is being typed in a draft is handed back after a teammate's ${action}`, async () => {
     await shareDraft("Typing");
     await enter(column(second, "Done").getByLabel("Add a task"), `Before ${action}`);
     await card(first, `Before ${action}`).waitFor();

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { DRAFT_SCHEMA, add, cas, memoryStore, retractEntity } from "../dist/index.js";
 import { fileStore } from "../dist/node.js";
 import { browser } from "./browser.js";
-import { Network, caughtUp, database, directory, gate, intercepted, loaded, offline, open, quota, task, until } from "./fixtures.js";
+import { Network, caughtUp, database, directory, gate, intercepted, loaded, offline, open, quota } from "./fixtures.js";
+import { task, until } from "./fixtures.js";
 
 const A = ["task/code", "a"];
 const FAILING = [cas(A, "task/title", "wrong", "b")];
@@ -189,7 +190,8 @@ test("a rejection has its label, its edits and a reason, also if it could not be
   await assert.rejects(late.committed, { code: "ENTITY_NOT_FOUND" });
   const [unstored, rejected] = replica.status.rejections;
   assert.deepEqual([unstored.label, unstored.edits], ["Delete a", [{ entity, attribute: null, value: null, added: false }]]);
-  assert.deepEqual([rejected.label, rejected.edits], ["Rename a", [{ entity, attribute: "task/title", value: "typed", added: true }]]);
+  assert.equal(rejected.label, "Rename a");
+  assert.deepEqual(rejected.edits, [{ entity, attribute: "task/title", value: "typed", added: true }]);
   assert.match(unstored.reason, /could not be saved/);
   assert.match(rejected.reason, /has been deleted/);
 });

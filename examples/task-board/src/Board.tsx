@@ -1,6 +1,6 @@
 // The columns and their cards. The same code shows the main board and a draft.
 import type { EntityId } from "annalsdb-replica";
-import { usePull, useQuery, useReplica, useTransact } from "annalsdb-replica/react";
+import { skip, usePull, useQuery, useReplica, useTransact } from "annalsdb-replica/react";
 import { memo, useState } from "react";
 import { Title } from "./Title";
 import { ACCOUNTS, COLUMNS, COLUMN_TASKS, TASK, type ColumnRow, type Task } from "./model";
@@ -25,6 +25,8 @@ type PartProps = BoardProps & { onDelete: (deleted: Deleted) => void };
 export function Board({ team, draft }: BoardProps) {
   const transact = useTransact<Schema>();
   const [deleted, setDeleted] = useState<Deleted>();
+  // The task is back if its deletion was rejected, or removed from the draft.
+  const isBack = usePull<Task>(TASK, deleted?.id ?? skip).data !== null;
   function restore({ id, task }: Deleted) {
     // A draft has not deleted the entity yet. On the main board, the task returns as a new one.
     transact([{ ...(draft && { "db/id": id }), ...task, "item/team": team }], { label: `Restore “${task["item/title"]}”` });
@@ -33,7 +35,7 @@ export function Board({ team, draft }: BoardProps) {
   return (
     <div className="board">
       {ORDER.map((column) => <Column key={column} team={team} draft={draft} column={column} onDelete={setDeleted} />)}
-      {deleted && (
+      {deleted && !isBack && (
         <div className="undo" aria-live="polite">
           Deleted “{deleted.task["item/title"]}”
           <button onClick={() => restore(deleted)}>Undo</button>
@@ -77,9 +79,12 @@ const Card = memo(function Card({ id, team, draft, onDelete }: PartProps & { id:
   // A label names the task in a rejection, even after someone has deleted it.
   const rename = (text: string) =>
     transact([add(id, "item/title", text)], { checked: true, label: `Rename “${title}” to “${text}”` });
-  const move = (column: string) => transact([add(id, "task/column", column)], { label: `Move “${title}” to ${COLUMNS[column]}` });
-  const assign = (user: string) =>
-    transact([user ? add(id, "task/owner", user) : retract(id, "task/owner")], { label: `Assign “${title}” to ${user || "no one"}` });
+  const move = (column: string) =>
+    transact([add(id, "task/column", column)], { label: `Move “${title}” to ${COLUMNS[column]}` });
+  const assign = (user: string) => {
+    const edit = user ? add(id, "task/owner", user) : retract(id, "task/owner");
+    transact([edit], { label: `Assign “${title}” to ${user || "no one"}` });
+  };
   const remove = () => {
     transact([retractEntity(id)], { label: `Delete “${title}”` });
     onDelete({ id, task });

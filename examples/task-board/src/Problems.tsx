@@ -1,5 +1,5 @@
 // Everything that was not saved: rejected edits, typed text that has lost its field, and failures of the store.
-import { AnnalsError } from "annalsdb-replica";
+import { AnnalsError, type Rejection } from "annalsdb-replica";
 import { DraftProvider, skip, usePull, useReplica, useStatus } from "annalsdb-replica/react";
 import { useEffect, useState } from "react";
 import { Rejected } from "./Rejected";
@@ -20,6 +20,7 @@ export function Problems({ drafts }: { drafts?: readonly DraftRow[] }) {
     return () => removeEventListener("error", show);
   }, []);
   const existing = (name?: string) => drafts?.find((draft) => draft.name === name)?.name;
+  const editedDraft = ({ draft }: Rejection) => (draft?.action === "edit" ? existing(draft.name) : undefined);
   return (
     <aside>
       {storageError && <Notice title="The browser's storage has failed"><p>{storageError.message}</p></Notice>}
@@ -28,10 +29,11 @@ export function Problems({ drafts }: { drafts?: readonly DraftRow[] }) {
           <p>{thrown.code === "NOT_AN_ENTITY" ? PENDING_TASK : thrown.message}</p>
         </Notice>
       )}
-      {drafts && rejections.map((rejection) => {
-        const draft = rejection.draft?.action === "edit" ? existing(rejection.draft.name) : undefined;
-        return <DraftProvider key={`${rejection.id}`} name={draft}><Rejected rejection={rejection} draft={draft} /></DraftProvider>;
-      })}
+      {drafts && rejections.map((rejection) => (
+        <DraftProvider key={`${rejection.id}`} name={editedDraft(rejection)}>
+          <Rejected rejection={rejection} hasDraft={existing(rejection.draft?.name) !== undefined} />
+        </DraftProvider>
+      ))}
       {drafts && allTyped.map((typed) => (
         <DraftProvider key={`${typed.era}/${keyOf(replica, typed)}`} name={existing(typed.draft)}>
           <LostText typed={typed} isDraftMissing={typed.draft !== existing(typed.draft)} />

@@ -13,13 +13,13 @@ interface Props {
   titles: Titles;
 }
 
-/** `draft` is the draft that it was to edit, if that still exists. */
-export function Rejected({ rejection, draft }: { rejection: Rejection; draft?: string }) {
+/** `hasDraft` is whether the draft that it was to edit or commit still exists. */
+export function Rejected({ rejection, hasDraft }: { rejection: Rejection; hasDraft: boolean }) {
   const { status, data } = useQuery<TitleRow>(TITLES);
   const props = { rejection, titles: new Map<Entity, string>(data) };
   if (status !== "ready") return null;
-  if (rejection.draft?.action === "commit") return <FailedCommit {...props} />;
-  if (rejection.draft && !draft) return <HandedBack {...props} />;
+  if (rejection.draft?.action === "commit") return <FailedCommit {...props} hasDraft={hasDraft} />;
+  if (rejection.draft && !hasDraft) return <HandedBack {...props} />;
   if (rejection.conflicts.length && rejection.conflicts.every(isAgreed)) return <Agreed rejection={rejection} />;
   const open = rejection.conflicts.filter((conflict) => props.titles.has(conflict.entity) && !isAgreed(conflict));
   return open.length ? <Conflicts {...props} open={open} /> : <Failed {...props} />;
@@ -65,13 +65,16 @@ function HandedBack({ rejection, titles }: Props) {
   );
 }
 
-function FailedCommit({ rejection, titles }: Props) {
+function FailedCommit({ rejection, titles, hasDraft }: Props & { hasDraft: boolean }) {
   const replica = useReplica();
   const tasks = new Set(rejection.conflicts.map(({ entity }) => nameOf(entity, titles)));
+  const reason = !hasDraft ? "The draft has been committed or discarded in the meantime."
+    : changesDeleted(rejection, titles) ? "It changes a task that has been deleted."
+    : rejection.reason;
   return (
-    <Notice title="The draft was not committed" onClose={() => replica.dismiss(rejection)}>
-      <p>{changesDeleted(rejection, titles) ? "It changes a task that has been deleted." : rejection.reason}</p>
-      {tasks.size > 0 && <p>To commit it, remove its changes of {[...tasks].join(", ")}.</p>}
+    <Notice title="Your commit of the draft was rejected" onClose={() => replica.dismiss(rejection)}>
+      <p>{reason}</p>
+      {hasDraft && tasks.size > 0 && <p>To commit it, remove its changes of {[...tasks].join(", ")}.</p>}
     </Notice>
   );
 }
