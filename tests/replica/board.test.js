@@ -379,7 +379,7 @@ test("a rejection names the deleted task and keeps the typed text, as does unsav
   await first.reload();
   await notice(first, "Rename “Twin mine” to “Twin with a long text”").getByText("The task has been deleted.").waitFor();
   for (const text of ["Twin unfinished", "Twin with a long text"]) await button(notice(first, text), "Dismiss").click();
-  await settledWith("Plan mine");
+  await settledWith("Pick an icon set");
 });
 
 test("an edit that does not fit into the browser's storage keeps its text, and can be repeated", async (t) => {
