@@ -25,11 +25,13 @@ const MIN_REMEMBERED: usize = 16;
 /// The lists are forgotten between two batches once they have more ids.
 const MAX_REMEMBERED: usize = 1 << 20;
 
+/// The number of a slot, and the owner of a list.
+type ListKey = (usize, u64);
+
 /// The lists that a pull has sorted, each cut to its limit.
 #[derive(Default)]
 pub(super) struct SortedLists {
-    /// by the number of the slot, and the owner
-    lists: RefCell<FxHashMap<(usize, u64), Box<[u64]>>>,
+    lists: RefCell<FxHashMap<ListKey, Box<[u64]>>>,
     /// their size, in ids
     size: Cell<usize>,
 }

@@ -94,7 +94,8 @@ fn of_ident(clause: &Edn, attributes: &[Edn]) -> Option<Edn> {
     };
     let ident = Edn::list(vec![Edn::symbol("ident"), Edn::symbol("$"), variable.clone()]);
     let comparison = Edn::list(std::iter::once(function.clone()).chain(operands).collect());
-    let steps = vec![Edn::symbol("and"), Edn::vector(vec![ident, Edn::symbol(IDENT)]), Edn::vector(vec![comparison])];
+    let steps =
+        vec![Edn::symbol("and"), Edn::vector(vec![ident, Edn::symbol(IDENT)]), Edn::vector(vec![comparison])];
     Some(Edn::list(vec![Edn::symbol("or-join"), Edn::vector(vec![variable.clone()]), Edn::list(steps)]))
 }
 
