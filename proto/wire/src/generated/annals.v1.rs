@@ -3975,654 +3975,6 @@ pub mod activity_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum ErrorCode {
-    /// The code is newer than the reader. The gRPC status code still gives the kind of error.
-    Unspecified = 0,
-    /// The member that received the request is not the leader, and could not forward the request in time.
-    NotLeader = 1,
-    /// The transaction was not applied because an earlier transaction in the same stream was not committed.
-    NotApplied = 2,
-    /// The request was sent but no response arrived, so it may or may not have taken effect.
-    UnknownOutcome = 3,
-    /// No server responded at any known address.
-    Unreachable = 4,
-    /// The server is starting and cannot serve requests yet.
-    NotReady = 5,
-    /// The server is shutting down and does not accept new requests.
-    Draining = 6,
-    /// An index segment was not found in any reachable store.
-    SegmentUnavailable = 7,
-    /// The server did not catch up to the requested basis in time.
-    BasisNotReached = 8,
-    /// The stream was closed because the receiver did not read from it for too long.
-    StreamStalled = 9,
-    /// The caller cancelled the request.
-    Cancelled = 10,
-    /// The request did not complete before its deadline.
-    DeadlineExceeded = 11,
-    /// The input ends in the middle of a form.
-    EdnUnexpectedEof = 12,
-    /// A closing bracket has no opening bracket, or does not match it.
-    EdnUnbalanced = 13,
-    /// Forms exceed the maximum nesting depth, which the message states.
-    EdnTooDeep = 14,
-    /// A string or character contains an invalid escape sequence or invalid UTF-8.
-    EdnInvalidString = 15,
-    /// The input contains characters that do not form a valid keyword, symbol, number or other token.
-    EdnInvalidToken = 16,
-    /// A number is malformed or out of range for its type.
-    EdnInvalidNumber = 17,
-    /// A map contains a duplicate key, or a set contains a duplicate element.
-    EdnDuplicateKey = 18,
-    /// A map contains a key without a value.
-    EdnOddMap = 19,
-    /// A form has a tag that is not supported in this context.
-    EdnUnknownTag = 20,
-    /// An `#inst` literal is not a valid timestamp.
-    EdnBadInst = 21,
-    /// A `#uuid` literal is not a valid UUID.
-    EdnBadUuid = 22,
-    /// The form after a tag is missing or is not valid for that tag.
-    EdnBadTagged = 23,
-    /// The input contains more than one form, but only one is expected.
-    EdnTrailing = 24,
-    /// The value of a datom cannot be nil.
-    NilValue = 25,
-    /// A form is neither an operation nor an entity map, or an operation has the wrong arguments.
-    NotTransactionData = 26,
-    /// An entity or attribute identifier could not be resolved.
-    NotAnEntity = 27,
-    /// An ident is used as an attribute, but the entity that it identifies is not an attribute.
-    NotAnAttribute = 28,
-    /// A keyword was expected, but another type of value was found.
-    NotAKeyword = 29,
-    /// The first element of an operation is not a transaction function.
-    NotADataFunction = 30,
-    /// A value does not match the type of its attribute.
-    WrongTypeForAttribute = 31,
-    /// A transaction contains two conflicting datoms: it asserts two values for an attribute of cardinality one, or both
-    /// asserts and retracts the same fact. The details `d1` and `d2` contain the datoms.
-    DatomsConflict = 32,
-    /// The new value of a `:db/cas` operation is nil.
-    InvalidCas = 33,
-    /// A `:db/cas` operation uses an attribute of cardinality many.
-    InvalidCasMany = 34,
-    /// A number is not a valid entity id, or is an id that this database has not allocated.
-    InvalidEntityId = 35,
-    /// A lookup ref is not a pair of an attribute and a value.
-    InvalidLookupRef = 36,
-    /// A lookup ref uses an attribute that is not unique.
-    LookupRefAttrNotUnique = 37,
-    /// A nested map has no identity and is not a component of its parent.
-    InvalidNestedEntity = 38,
-    /// A tempid is used only as a value, and has no attributes in the transaction.
-    TempidNotAnEntity = 39,
-    /// The specified `:db/txInstant` is earlier than that of the previous transaction.
-    PastTxInstant = 40,
-    /// The specified `:db/txInstant` is later than the current time on the writer.
-    FutureTxInstant = 41,
-    /// The transaction would change or retract the `:db/txInstant` of an earlier transaction.
-    ResetTxInstant = 42,
-    /// The transaction would add an entity to the schema partition that is neither an attribute nor a partition.
-    SchemaWithoutInstall = 43,
-    /// The transaction sets a schema property on an entity that is not part of the schema.
-    NotInSystemPartition = 44,
-    /// An attribute definition has no ident.
-    AttributeIdentMissing = 45,
-    /// An attribute definition is invalid. The message gives the reason.
-    InvalidInstallAttribute = 46,
-    /// The change to the attribute is not allowed. The `error` detail identifies the violated rule, and other details
-    /// identify the conflicting data.
-    InvalidAlterAttribute = 47,
-    /// A cause of INVALID_ALTER_ATTRIBUTE: an attribute with current or historical data cannot become unique until it is
-    /// indexed by value.
-    UniqueWithoutIndex = 48,
-    /// A cause of INVALID_ALTER_ATTRIBUTE: the attribute cannot become unique because two entities have the same value.
-    UniqueViolation = 49,
-    /// A cause of INVALID_ALTER_ATTRIBUTE: the attribute cannot change to cardinality one because an entity has several
-    /// values.
-    CardinalityViolation = 50,
-    /// A cause of INVALID_ALTER_ATTRIBUTE: the property cannot be changed after the attribute is installed.
-    UnsupportedAlterSchema = 51,
-    /// A value does not match the definition of its tuple attribute.
-    InvalidTupleValue = 52,
-    /// An attribute predicate (`:db.attr/preds`) rejected the value.
-    AttrPred = 53,
-    /// An entity is missing an attribute that its entity spec (`:db/ensure`) requires.
-    EntityAttr = 54,
-    /// A predicate of an entity spec (`:db.entity/preds`) rejected the state of the entity after the transaction.
-    EntityPred = 55,
-    /// Tempids take their partitions from each other in a cycle, and none of them specifies one.
-    CycleInAffinity = 56,
-    /// An ident is in a reserved namespace: `db`, `annals`, or one that starts with `db.` or `annals.`.
-    ReservedNamespace = 57,
-    /// A value exceeds the maximum size. The details `limit` and `seen` give the maximum and the actual size.
-    ValueOutOfRange = 58,
-    /// A transaction exceeds a size limit. The details `limit` and `seen` give the maximum and the actual size.
-    TxTooLarge = 59,
-    /// The stored functions in a transaction exceeded the limit on the work that they can perform.
-    FuelExhausted = 60,
-    /// The transaction id was already used for a transaction with different data.
-    TxIdReused = 61,
-    /// The transaction id is not a valid UUID, or is specified in the transaction data.
-    TxIdInvalid = 62,
-    /// The query is empty.
-    QueryEmpty = 63,
-    /// The query is malformed.
-    InvalidQuery = 64,
-    /// A query clause is malformed.
-    InvalidClause = 65,
-    /// An aggregate is unknown or has the wrong arguments.
-    InvalidAggregate = 66,
-    /// A variable in `:find` or `:with` is not bound by any clause.
-    UnboundQueryVariables = 67,
-    /// A clause requires variables that no other clause or input can bind.
-    InsufficientBinding = 68,
-    /// A binding form was expected: a variable, a tuple, a collection or a relation.
-    NotABindingForm = 69,
-    /// A clause reads from a data source that is neither a database nor a collection of rows.
-    InvalidDataSource = 70,
-    /// The query received fewer arguments than `:in` declares.
-    TooFewInputs = 71,
-    /// The arguments do not match the inputs in `:in`.
-    ArgsMismatch = 72,
-    /// The query calls an unknown function.
-    UnknownFunction = 73,
-    /// No rule with this name and number of arguments is defined.
-    UnknownRule = 74,
-    /// A rule is malformed.
-    InvalidRule = 75,
-    /// A rule calls itself through `not`, so its result is undefined.
-    Unstratifiable = 76,
-    /// A function could not be evaluated for its arguments.
-    FunctionFailed = 77,
-    /// The body of a stored function is invalid: it has an unknown key, or its query could never run.
-    InvalidFunction = 78,
-    /// A stored function rejected its arguments because they do not meet its requirements.
-    FunctionRefused = 79,
-    /// A function attempted to divide by zero.
-    DivisionByZero = 80,
-    /// The result of an integer operation does not fit in 64 bits.
-    IntegerOverflow = 81,
-    /// The request reads the value index, but the attribute is not indexed by value.
-    AttributeNotIndexed = 82,
-    /// A pull pattern or an index-pull request is malformed.
-    InvalidPull = 83,
-    /// An element of a pull pattern is not an attribute, or has invalid options or an invalid subpattern.
-    InvalidAttrSpec = 84,
-    /// The recursion depth in a pull pattern is not a positive number.
-    InvalidRecurLimit = 85,
-    /// A pull pattern contains the same attribute twice.
-    PullDuplicateAttribute = 86,
-    /// The operation is not supported on this view of the database, such as a history view or a past state.
-    InvalidView = 87,
-    /// A request has an invalid argument. The message identifies it.
-    InvalidArgument = 88,
-    /// The database name is invalid.
-    DbName = 89,
-    /// The resume token is corrupt or was not issued by Annals.
-    CursorInvalid = 90,
-    /// The resume token belongs to a different request.
-    CursorMismatch = 91,
-    /// The resume token has expired.
-    CursorExpired = 92,
-    /// The state of the database at this t is no longer available. Either an index job discarded the required data, or the
-    /// database does not keep history.
-    BasisCollected = 93,
-    /// The configuration is invalid. The message identifies the setting.
-    Config = 94,
-    /// The data directory is incomplete, belongs to another member, or was not created by Annals.
-    DataDirInvalid = 95,
-    /// The data is in a format that this version does not support.
-    FormatUnsupported = 96,
-    /// The caller could not be authenticated.
-    Unauthenticated = 97,
-    /// The caller does not have the role that this operation requires.
-    RoleMissing = 98,
-    /// The function is not allowed in `:xform`.
-    XformNotAllowed = 99,
-    /// This version does not support the requested feature.
-    Unsupported = 100,
-    /// The database does not exist.
-    DbNotFound = 101,
-    /// The cluster has no member with this id, or it is not a voter or learner as the operation requires.
-    MemberNotFound = 102,
-    /// A file does not exist or cannot be read.
-    FileNotFound = 103,
-    /// The expected value of a `:db/cas` operation does not match the current value. The `value` detail contains the
-    /// current value.
-    CasFailed = 104,
-    /// Two entities would have the same unique value, or the unique values of a tempid resolve to two different entities.
-    /// The `holder` detail identifies the entity that has the value.
-    UniqueConflict = 105,
-    /// A stored function rejected the transaction because the database is not in the required state.
-    FunctionConflict = 106,
-    /// A database with this name already exists.
-    DbExists = 107,
-    /// Another membership change is in progress. Only one can run at a time.
-    MembershipChanging = 108,
-    /// The member to be replaced or added already exists and is active.
-    MemberAlive = 109,
-    /// After the change, fewer than a majority of the voters would be available and up to date, so writes would stop.
-    QuorumAtRisk = 110,
-    /// Another process is using the data directory.
-    DataDirLocked = 111,
-    /// The incoming data has a different transaction history from the existing data.
-    Diverged = 112,
-    /// An internal error occurred. This is a bug in Annals.
-    Internal = 113,
-    /// Stored data is corrupt, and no other copy was found.
-    DataLoss = 114,
-    /// A disk or store operation failed.
-    Storage = 115,
-    /// The Raft log of a member is corrupt or missing.
-    DamagedLog = 116,
-    /// Too much work is in progress, or a required resource is busy.
-    Overloaded = 117,
-    /// A message exceeds the maximum size for its connection.
-    MessageTooLarge = 118,
-    /// The query has too many clauses or is nested too deeply.
-    QueryTooComplex = 119,
-    /// The query exceeded its memory limit.
-    MemoryBudgetExceeded = 120,
-    /// The query exceeded its row limit.
-    RowsBudgetExceeded = 121,
-    /// The pull exceeded the maximum depth.
-    PullTooDeep = 122,
-    /// The disk of a server is full.
-    DiskFull = 123,
-    /// An excision has incompatible options, or targets data that cannot be excised, such as the schema or transaction
-    /// times.
-    InvalidExcision = 124,
-    /// The server has had no contact with the cluster for too long to know whether the caller's rights are still valid.
-    AccessStale = 125,
-    /// The caller's row-level policy does not permit the transaction or the operation, or cannot be evaluated.
-    PolicyDenied = 126,
-    /// No access key or grant has this name.
-    AccessNotFound = 127,
-    /// A different access key or grant with this name already exists.
-    AccessExists = 128,
-    /// The operation needs a later cluster version, or a process is too old for the cluster version.
-    ClusterVersion = 129,
-    /// A serializable transaction cannot continue, because something that it has read has changed.
-    TxConflict = 130,
-    /// The entity that the transaction writes to, or the transaction that it reverts, does not exist.
-    EntityNotFound = 131,
-    /// A checked reference points to an entity that does not exist, or is not of the required kind.
-    ReferenceNotFound = 132,
-    /// The transaction deletes an entity, or removes its identifying attribute, while a checked reference points to it.
-    EntityReferenced = 133,
-    /// A serializable transaction conflicts with a commit that its own function has made.
-    NestedCommit = 134,
-    /// A transaction cannot be reverted, because later transactions have changed its facts or its entities.
-    RevertConflict = 135,
-    /// A transaction cannot be reverted completely, for example because it changed the schema or a part of it has been
-    /// excised.
-    NotRevertible = 136,
-    /// A read has a warning, and the client is in strict mode.
-    StrictWarning = 137,
-    /// A serializable transaction patches an attribute of which it has read only the first 1,000 values.
-    TruncatedRead = 138,
-    /// A call of a stored function reads or changes what another part of the same transaction changes. All calls read the
-    /// state before the transaction, so an update would be lost.
-    CallConflict = 139,
-    /// The request would give a credential access that it does not name, for example by lifting a policy.
-    AccessWidened = 140,
-    /// A backup or a copy is unfinished, or does not record the access rules that a restore needs.
-    BackupIncomplete = 141,
-}
-impl ErrorCode {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ERROR_CODE_UNSPECIFIED",
-            Self::NotLeader => "ERROR_CODE_NOT_LEADER",
-            Self::NotApplied => "ERROR_CODE_NOT_APPLIED",
-            Self::UnknownOutcome => "ERROR_CODE_UNKNOWN_OUTCOME",
-            Self::Unreachable => "ERROR_CODE_UNREACHABLE",
-            Self::NotReady => "ERROR_CODE_NOT_READY",
-            Self::Draining => "ERROR_CODE_DRAINING",
-            Self::SegmentUnavailable => "ERROR_CODE_SEGMENT_UNAVAILABLE",
-            Self::BasisNotReached => "ERROR_CODE_BASIS_NOT_REACHED",
-            Self::StreamStalled => "ERROR_CODE_STREAM_STALLED",
-            Self::Cancelled => "ERROR_CODE_CANCELLED",
-            Self::DeadlineExceeded => "ERROR_CODE_DEADLINE_EXCEEDED",
-            Self::EdnUnexpectedEof => "ERROR_CODE_EDN_UNEXPECTED_EOF",
-            Self::EdnUnbalanced => "ERROR_CODE_EDN_UNBALANCED",
-            Self::EdnTooDeep => "ERROR_CODE_EDN_TOO_DEEP",
-            Self::EdnInvalidString => "ERROR_CODE_EDN_INVALID_STRING",
-            Self::EdnInvalidToken => "ERROR_CODE_EDN_INVALID_TOKEN",
-            Self::EdnInvalidNumber => "ERROR_CODE_EDN_INVALID_NUMBER",
-            Self::EdnDuplicateKey => "ERROR_CODE_EDN_DUPLICATE_KEY",
-            Self::EdnOddMap => "ERROR_CODE_EDN_ODD_MAP",
-            Self::EdnUnknownTag => "ERROR_CODE_EDN_UNKNOWN_TAG",
-            Self::EdnBadInst => "ERROR_CODE_EDN_BAD_INST",
-            Self::EdnBadUuid => "ERROR_CODE_EDN_BAD_UUID",
-            Self::EdnBadTagged => "ERROR_CODE_EDN_BAD_TAGGED",
-            Self::EdnTrailing => "ERROR_CODE_EDN_TRAILING",
-            Self::NilValue => "ERROR_CODE_NIL_VALUE",
-            Self::NotTransactionData => "ERROR_CODE_NOT_TRANSACTION_DATA",
-            Self::NotAnEntity => "ERROR_CODE_NOT_AN_ENTITY",
-            Self::NotAnAttribute => "ERROR_CODE_NOT_AN_ATTRIBUTE",
-            Self::NotAKeyword => "ERROR_CODE_NOT_A_KEYWORD",
-            Self::NotADataFunction => "ERROR_CODE_NOT_A_DATA_FUNCTION",
-            Self::WrongTypeForAttribute => "ERROR_CODE_WRONG_TYPE_FOR_ATTRIBUTE",
-            Self::DatomsConflict => "ERROR_CODE_DATOMS_CONFLICT",
-            Self::InvalidCas => "ERROR_CODE_INVALID_CAS",
-            Self::InvalidCasMany => "ERROR_CODE_INVALID_CAS_MANY",
-            Self::InvalidEntityId => "ERROR_CODE_INVALID_ENTITY_ID",
-            Self::InvalidLookupRef => "ERROR_CODE_INVALID_LOOKUP_REF",
-            Self::LookupRefAttrNotUnique => "ERROR_CODE_LOOKUP_REF_ATTR_NOT_UNIQUE",
-            Self::InvalidNestedEntity => "ERROR_CODE_INVALID_NESTED_ENTITY",
-            Self::TempidNotAnEntity => "ERROR_CODE_TEMPID_NOT_AN_ENTITY",
-            Self::PastTxInstant => "ERROR_CODE_PAST_TX_INSTANT",
-            Self::FutureTxInstant => "ERROR_CODE_FUTURE_TX_INSTANT",
-            Self::ResetTxInstant => "ERROR_CODE_RESET_TX_INSTANT",
-            Self::SchemaWithoutInstall => "ERROR_CODE_SCHEMA_WITHOUT_INSTALL",
-            Self::NotInSystemPartition => "ERROR_CODE_NOT_IN_SYSTEM_PARTITION",
-            Self::AttributeIdentMissing => "ERROR_CODE_ATTRIBUTE_IDENT_MISSING",
-            Self::InvalidInstallAttribute => "ERROR_CODE_INVALID_INSTALL_ATTRIBUTE",
-            Self::InvalidAlterAttribute => "ERROR_CODE_INVALID_ALTER_ATTRIBUTE",
-            Self::UniqueWithoutIndex => "ERROR_CODE_UNIQUE_WITHOUT_INDEX",
-            Self::UniqueViolation => "ERROR_CODE_UNIQUE_VIOLATION",
-            Self::CardinalityViolation => "ERROR_CODE_CARDINALITY_VIOLATION",
-            Self::UnsupportedAlterSchema => "ERROR_CODE_UNSUPPORTED_ALTER_SCHEMA",
-            Self::InvalidTupleValue => "ERROR_CODE_INVALID_TUPLE_VALUE",
-            Self::AttrPred => "ERROR_CODE_ATTR_PRED",
-            Self::EntityAttr => "ERROR_CODE_ENTITY_ATTR",
-            Self::EntityPred => "ERROR_CODE_ENTITY_PRED",
-            Self::CycleInAffinity => "ERROR_CODE_CYCLE_IN_AFFINITY",
-            Self::ReservedNamespace => "ERROR_CODE_RESERVED_NAMESPACE",
-            Self::ValueOutOfRange => "ERROR_CODE_VALUE_OUT_OF_RANGE",
-            Self::TxTooLarge => "ERROR_CODE_TX_TOO_LARGE",
-            Self::FuelExhausted => "ERROR_CODE_FUEL_EXHAUSTED",
-            Self::TxIdReused => "ERROR_CODE_TX_ID_REUSED",
-            Self::TxIdInvalid => "ERROR_CODE_TX_ID_INVALID",
-            Self::QueryEmpty => "ERROR_CODE_QUERY_EMPTY",
-            Self::InvalidQuery => "ERROR_CODE_INVALID_QUERY",
-            Self::InvalidClause => "ERROR_CODE_INVALID_CLAUSE",
-            Self::InvalidAggregate => "ERROR_CODE_INVALID_AGGREGATE",
-            Self::UnboundQueryVariables => "ERROR_CODE_UNBOUND_QUERY_VARIABLES",
-            Self::InsufficientBinding => "ERROR_CODE_INSUFFICIENT_BINDING",
-            Self::NotABindingForm => "ERROR_CODE_NOT_A_BINDING_FORM",
-            Self::InvalidDataSource => "ERROR_CODE_INVALID_DATA_SOURCE",
-            Self::TooFewInputs => "ERROR_CODE_TOO_FEW_INPUTS",
-            Self::ArgsMismatch => "ERROR_CODE_ARGS_MISMATCH",
-            Self::UnknownFunction => "ERROR_CODE_UNKNOWN_FUNCTION",
-            Self::UnknownRule => "ERROR_CODE_UNKNOWN_RULE",
-            Self::InvalidRule => "ERROR_CODE_INVALID_RULE",
-            Self::Unstratifiable => "ERROR_CODE_UNSTRATIFIABLE",
-            Self::FunctionFailed => "ERROR_CODE_FUNCTION_FAILED",
-            Self::InvalidFunction => "ERROR_CODE_INVALID_FUNCTION",
-            Self::FunctionRefused => "ERROR_CODE_FUNCTION_REFUSED",
-            Self::DivisionByZero => "ERROR_CODE_DIVISION_BY_ZERO",
-            Self::IntegerOverflow => "ERROR_CODE_INTEGER_OVERFLOW",
-            Self::AttributeNotIndexed => "ERROR_CODE_ATTRIBUTE_NOT_INDEXED",
-            Self::InvalidPull => "ERROR_CODE_INVALID_PULL",
-            Self::InvalidAttrSpec => "ERROR_CODE_INVALID_ATTR_SPEC",
-            Self::InvalidRecurLimit => "ERROR_CODE_INVALID_RECUR_LIMIT",
-            Self::PullDuplicateAttribute => "ERROR_CODE_PULL_DUPLICATE_ATTRIBUTE",
-            Self::InvalidView => "ERROR_CODE_INVALID_VIEW",
-            Self::InvalidArgument => "ERROR_CODE_INVALID_ARGUMENT",
-            Self::DbName => "ERROR_CODE_DB_NAME",
-            Self::CursorInvalid => "ERROR_CODE_CURSOR_INVALID",
-            Self::CursorMismatch => "ERROR_CODE_CURSOR_MISMATCH",
-            Self::CursorExpired => "ERROR_CODE_CURSOR_EXPIRED",
-            Self::BasisCollected => "ERROR_CODE_BASIS_COLLECTED",
-            Self::Config => "ERROR_CODE_CONFIG",
-            Self::DataDirInvalid => "ERROR_CODE_DATA_DIR_INVALID",
-            Self::FormatUnsupported => "ERROR_CODE_FORMAT_UNSUPPORTED",
-            Self::Unauthenticated => "ERROR_CODE_UNAUTHENTICATED",
-            Self::RoleMissing => "ERROR_CODE_ROLE_MISSING",
-            Self::XformNotAllowed => "ERROR_CODE_XFORM_NOT_ALLOWED",
-            Self::Unsupported => "ERROR_CODE_UNSUPPORTED",
-            Self::DbNotFound => "ERROR_CODE_DB_NOT_FOUND",
-            Self::MemberNotFound => "ERROR_CODE_MEMBER_NOT_FOUND",
-            Self::FileNotFound => "ERROR_CODE_FILE_NOT_FOUND",
-            Self::CasFailed => "ERROR_CODE_CAS_FAILED",
-            Self::UniqueConflict => "ERROR_CODE_UNIQUE_CONFLICT",
-            Self::FunctionConflict => "ERROR_CODE_FUNCTION_CONFLICT",
-            Self::DbExists => "ERROR_CODE_DB_EXISTS",
-            Self::MembershipChanging => "ERROR_CODE_MEMBERSHIP_CHANGING",
-            Self::MemberAlive => "ERROR_CODE_MEMBER_ALIVE",
-            Self::QuorumAtRisk => "ERROR_CODE_QUORUM_AT_RISK",
-            Self::DataDirLocked => "ERROR_CODE_DATA_DIR_LOCKED",
-            Self::Diverged => "ERROR_CODE_DIVERGED",
-            Self::Internal => "ERROR_CODE_INTERNAL",
-            Self::DataLoss => "ERROR_CODE_DATA_LOSS",
-            Self::Storage => "ERROR_CODE_STORAGE",
-            Self::DamagedLog => "ERROR_CODE_DAMAGED_LOG",
-            Self::Overloaded => "ERROR_CODE_OVERLOADED",
-            Self::MessageTooLarge => "ERROR_CODE_MESSAGE_TOO_LARGE",
-            Self::QueryTooComplex => "ERROR_CODE_QUERY_TOO_COMPLEX",
-            Self::MemoryBudgetExceeded => "ERROR_CODE_MEMORY_BUDGET_EXCEEDED",
-            Self::RowsBudgetExceeded => "ERROR_CODE_ROWS_BUDGET_EXCEEDED",
-            Self::PullTooDeep => "ERROR_CODE_PULL_TOO_DEEP",
-            Self::DiskFull => "ERROR_CODE_DISK_FULL",
-            Self::InvalidExcision => "ERROR_CODE_INVALID_EXCISION",
-            Self::AccessStale => "ERROR_CODE_ACCESS_STALE",
-            Self::PolicyDenied => "ERROR_CODE_POLICY_DENIED",
-            Self::AccessNotFound => "ERROR_CODE_ACCESS_NOT_FOUND",
-            Self::AccessExists => "ERROR_CODE_ACCESS_EXISTS",
-            Self::ClusterVersion => "ERROR_CODE_CLUSTER_VERSION",
-            Self::TxConflict => "ERROR_CODE_TX_CONFLICT",
-            Self::EntityNotFound => "ERROR_CODE_ENTITY_NOT_FOUND",
-            Self::ReferenceNotFound => "ERROR_CODE_REFERENCE_NOT_FOUND",
-            Self::EntityReferenced => "ERROR_CODE_ENTITY_REFERENCED",
-            Self::NestedCommit => "ERROR_CODE_NESTED_COMMIT",
-            Self::RevertConflict => "ERROR_CODE_REVERT_CONFLICT",
-            Self::NotRevertible => "ERROR_CODE_NOT_REVERTIBLE",
-            Self::StrictWarning => "ERROR_CODE_STRICT_WARNING",
-            Self::TruncatedRead => "ERROR_CODE_TRUNCATED_READ",
-            Self::CallConflict => "ERROR_CODE_CALL_CONFLICT",
-            Self::AccessWidened => "ERROR_CODE_ACCESS_WIDENED",
-            Self::BackupIncomplete => "ERROR_CODE_BACKUP_INCOMPLETE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ERROR_CODE_UNSPECIFIED" => Some(Self::Unspecified),
-            "ERROR_CODE_NOT_LEADER" => Some(Self::NotLeader),
-            "ERROR_CODE_NOT_APPLIED" => Some(Self::NotApplied),
-            "ERROR_CODE_UNKNOWN_OUTCOME" => Some(Self::UnknownOutcome),
-            "ERROR_CODE_UNREACHABLE" => Some(Self::Unreachable),
-            "ERROR_CODE_NOT_READY" => Some(Self::NotReady),
-            "ERROR_CODE_DRAINING" => Some(Self::Draining),
-            "ERROR_CODE_SEGMENT_UNAVAILABLE" => Some(Self::SegmentUnavailable),
-            "ERROR_CODE_BASIS_NOT_REACHED" => Some(Self::BasisNotReached),
-            "ERROR_CODE_STREAM_STALLED" => Some(Self::StreamStalled),
-            "ERROR_CODE_CANCELLED" => Some(Self::Cancelled),
-            "ERROR_CODE_DEADLINE_EXCEEDED" => Some(Self::DeadlineExceeded),
-            "ERROR_CODE_EDN_UNEXPECTED_EOF" => Some(Self::EdnUnexpectedEof),
-            "ERROR_CODE_EDN_UNBALANCED" => Some(Self::EdnUnbalanced),
-            "ERROR_CODE_EDN_TOO_DEEP" => Some(Self::EdnTooDeep),
-            "ERROR_CODE_EDN_INVALID_STRING" => Some(Self::EdnInvalidString),
-            "ERROR_CODE_EDN_INVALID_TOKEN" => Some(Self::EdnInvalidToken),
-            "ERROR_CODE_EDN_INVALID_NUMBER" => Some(Self::EdnInvalidNumber),
-            "ERROR_CODE_EDN_DUPLICATE_KEY" => Some(Self::EdnDuplicateKey),
-            "ERROR_CODE_EDN_ODD_MAP" => Some(Self::EdnOddMap),
-            "ERROR_CODE_EDN_UNKNOWN_TAG" => Some(Self::EdnUnknownTag),
-            "ERROR_CODE_EDN_BAD_INST" => Some(Self::EdnBadInst),
-            "ERROR_CODE_EDN_BAD_UUID" => Some(Self::EdnBadUuid),
-            "ERROR_CODE_EDN_BAD_TAGGED" => Some(Self::EdnBadTagged),
-            "ERROR_CODE_EDN_TRAILING" => Some(Self::EdnTrailing),
-            "ERROR_CODE_NIL_VALUE" => Some(Self::NilValue),
-            "ERROR_CODE_NOT_TRANSACTION_DATA" => Some(Self::NotTransactionData),
-            "ERROR_CODE_NOT_AN_ENTITY" => Some(Self::NotAnEntity),
-            "ERROR_CODE_NOT_AN_ATTRIBUTE" => Some(Self::NotAnAttribute),
-            "ERROR_CODE_NOT_A_KEYWORD" => Some(Self::NotAKeyword),
-            "ERROR_CODE_NOT_A_DATA_FUNCTION" => Some(Self::NotADataFunction),
-            "ERROR_CODE_WRONG_TYPE_FOR_ATTRIBUTE" => Some(Self::WrongTypeForAttribute),
-            "ERROR_CODE_DATOMS_CONFLICT" => Some(Self::DatomsConflict),
-            "ERROR_CODE_INVALID_CAS" => Some(Self::InvalidCas),
-            "ERROR_CODE_INVALID_CAS_MANY" => Some(Self::InvalidCasMany),
-            "ERROR_CODE_INVALID_ENTITY_ID" => Some(Self::InvalidEntityId),
-            "ERROR_CODE_INVALID_LOOKUP_REF" => Some(Self::InvalidLookupRef),
-            "ERROR_CODE_LOOKUP_REF_ATTR_NOT_UNIQUE" => Some(Self::LookupRefAttrNotUnique),
-            "ERROR_CODE_INVALID_NESTED_ENTITY" => Some(Self::InvalidNestedEntity),
-            "ERROR_CODE_TEMPID_NOT_AN_ENTITY" => Some(Self::TempidNotAnEntity),
-            "ERROR_CODE_PAST_TX_INSTANT" => Some(Self::PastTxInstant),
-            "ERROR_CODE_FUTURE_TX_INSTANT" => Some(Self::FutureTxInstant),
-            "ERROR_CODE_RESET_TX_INSTANT" => Some(Self::ResetTxInstant),
-            "ERROR_CODE_SCHEMA_WITHOUT_INSTALL" => Some(Self::SchemaWithoutInstall),
-            "ERROR_CODE_NOT_IN_SYSTEM_PARTITION" => Some(Self::NotInSystemPartition),
-            "ERROR_CODE_ATTRIBUTE_IDENT_MISSING" => Some(Self::AttributeIdentMissing),
-            "ERROR_CODE_INVALID_INSTALL_ATTRIBUTE" => Some(Self::InvalidInstallAttribute),
-            "ERROR_CODE_INVALID_ALTER_ATTRIBUTE" => Some(Self::InvalidAlterAttribute),
-            "ERROR_CODE_UNIQUE_WITHOUT_INDEX" => Some(Self::UniqueWithoutIndex),
-            "ERROR_CODE_UNIQUE_VIOLATION" => Some(Self::UniqueViolation),
-            "ERROR_CODE_CARDINALITY_VIOLATION" => Some(Self::CardinalityViolation),
-            "ERROR_CODE_UNSUPPORTED_ALTER_SCHEMA" => Some(Self::UnsupportedAlterSchema),
-            "ERROR_CODE_INVALID_TUPLE_VALUE" => Some(Self::InvalidTupleValue),
-            "ERROR_CODE_ATTR_PRED" => Some(Self::AttrPred),
-            "ERROR_CODE_ENTITY_ATTR" => Some(Self::EntityAttr),
-            "ERROR_CODE_ENTITY_PRED" => Some(Self::EntityPred),
-            "ERROR_CODE_CYCLE_IN_AFFINITY" => Some(Self::CycleInAffinity),
-            "ERROR_CODE_RESERVED_NAMESPACE" => Some(Self::ReservedNamespace),
-            "ERROR_CODE_VALUE_OUT_OF_RANGE" => Some(Self::ValueOutOfRange),
-            "ERROR_CODE_TX_TOO_LARGE" => Some(Self::TxTooLarge),
-            "ERROR_CODE_FUEL_EXHAUSTED" => Some(Self::FuelExhausted),
-            "ERROR_CODE_TX_ID_REUSED" => Some(Self::TxIdReused),
-            "ERROR_CODE_TX_ID_INVALID" => Some(Self::TxIdInvalid),
-            "ERROR_CODE_QUERY_EMPTY" => Some(Self::QueryEmpty),
-            "ERROR_CODE_INVALID_QUERY" => Some(Self::InvalidQuery),
-            "ERROR_CODE_INVALID_CLAUSE" => Some(Self::InvalidClause),
-            "ERROR_CODE_INVALID_AGGREGATE" => Some(Self::InvalidAggregate),
-            "ERROR_CODE_UNBOUND_QUERY_VARIABLES" => Some(Self::UnboundQueryVariables),
-            "ERROR_CODE_INSUFFICIENT_BINDING" => Some(Self::InsufficientBinding),
-            "ERROR_CODE_NOT_A_BINDING_FORM" => Some(Self::NotABindingForm),
-            "ERROR_CODE_INVALID_DATA_SOURCE" => Some(Self::InvalidDataSource),
-            "ERROR_CODE_TOO_FEW_INPUTS" => Some(Self::TooFewInputs),
-            "ERROR_CODE_ARGS_MISMATCH" => Some(Self::ArgsMismatch),
-            "ERROR_CODE_UNKNOWN_FUNCTION" => Some(Self::UnknownFunction),
-            "ERROR_CODE_UNKNOWN_RULE" => Some(Self::UnknownRule),
-            "ERROR_CODE_INVALID_RULE" => Some(Self::InvalidRule),
-            "ERROR_CODE_UNSTRATIFIABLE" => Some(Self::Unstratifiable),
-            "ERROR_CODE_FUNCTION_FAILED" => Some(Self::FunctionFailed),
-            "ERROR_CODE_INVALID_FUNCTION" => Some(Self::InvalidFunction),
-            "ERROR_CODE_FUNCTION_REFUSED" => Some(Self::FunctionRefused),
-            "ERROR_CODE_DIVISION_BY_ZERO" => Some(Self::DivisionByZero),
-            "ERROR_CODE_INTEGER_OVERFLOW" => Some(Self::IntegerOverflow),
-            "ERROR_CODE_ATTRIBUTE_NOT_INDEXED" => Some(Self::AttributeNotIndexed),
-            "ERROR_CODE_INVALID_PULL" => Some(Self::InvalidPull),
-            "ERROR_CODE_INVALID_ATTR_SPEC" => Some(Self::InvalidAttrSpec),
-            "ERROR_CODE_INVALID_RECUR_LIMIT" => Some(Self::InvalidRecurLimit),
-            "ERROR_CODE_PULL_DUPLICATE_ATTRIBUTE" => Some(Self::PullDuplicateAttribute),
-            "ERROR_CODE_INVALID_VIEW" => Some(Self::InvalidView),
-            "ERROR_CODE_INVALID_ARGUMENT" => Some(Self::InvalidArgument),
-            "ERROR_CODE_DB_NAME" => Some(Self::DbName),
-            "ERROR_CODE_CURSOR_INVALID" => Some(Self::CursorInvalid),
-            "ERROR_CODE_CURSOR_MISMATCH" => Some(Self::CursorMismatch),
-            "ERROR_CODE_CURSOR_EXPIRED" => Some(Self::CursorExpired),
-            "ERROR_CODE_BASIS_COLLECTED" => Some(Self::BasisCollected),
-            "ERROR_CODE_CONFIG" => Some(Self::Config),
-            "ERROR_CODE_DATA_DIR_INVALID" => Some(Self::DataDirInvalid),
-            "ERROR_CODE_FORMAT_UNSUPPORTED" => Some(Self::FormatUnsupported),
-            "ERROR_CODE_UNAUTHENTICATED" => Some(Self::Unauthenticated),
-            "ERROR_CODE_ROLE_MISSING" => Some(Self::RoleMissing),
-            "ERROR_CODE_XFORM_NOT_ALLOWED" => Some(Self::XformNotAllowed),
-            "ERROR_CODE_UNSUPPORTED" => Some(Self::Unsupported),
-            "ERROR_CODE_DB_NOT_FOUND" => Some(Self::DbNotFound),
-            "ERROR_CODE_MEMBER_NOT_FOUND" => Some(Self::MemberNotFound),
-            "ERROR_CODE_FILE_NOT_FOUND" => Some(Self::FileNotFound),
-            "ERROR_CODE_CAS_FAILED" => Some(Self::CasFailed),
-            "ERROR_CODE_UNIQUE_CONFLICT" => Some(Self::UniqueConflict),
-            "ERROR_CODE_FUNCTION_CONFLICT" => Some(Self::FunctionConflict),
-            "ERROR_CODE_DB_EXISTS" => Some(Self::DbExists),
-            "ERROR_CODE_MEMBERSHIP_CHANGING" => Some(Self::MembershipChanging),
-            "ERROR_CODE_MEMBER_ALIVE" => Some(Self::MemberAlive),
-            "ERROR_CODE_QUORUM_AT_RISK" => Some(Self::QuorumAtRisk),
-            "ERROR_CODE_DATA_DIR_LOCKED" => Some(Self::DataDirLocked),
-            "ERROR_CODE_DIVERGED" => Some(Self::Diverged),
-            "ERROR_CODE_INTERNAL" => Some(Self::Internal),
-            "ERROR_CODE_DATA_LOSS" => Some(Self::DataLoss),
-            "ERROR_CODE_STORAGE" => Some(Self::Storage),
-            "ERROR_CODE_DAMAGED_LOG" => Some(Self::DamagedLog),
-            "ERROR_CODE_OVERLOADED" => Some(Self::Overloaded),
-            "ERROR_CODE_MESSAGE_TOO_LARGE" => Some(Self::MessageTooLarge),
-            "ERROR_CODE_QUERY_TOO_COMPLEX" => Some(Self::QueryTooComplex),
-            "ERROR_CODE_MEMORY_BUDGET_EXCEEDED" => Some(Self::MemoryBudgetExceeded),
-            "ERROR_CODE_ROWS_BUDGET_EXCEEDED" => Some(Self::RowsBudgetExceeded),
-            "ERROR_CODE_PULL_TOO_DEEP" => Some(Self::PullTooDeep),
-            "ERROR_CODE_DISK_FULL" => Some(Self::DiskFull),
-            "ERROR_CODE_INVALID_EXCISION" => Some(Self::InvalidExcision),
-            "ERROR_CODE_ACCESS_STALE" => Some(Self::AccessStale),
-            "ERROR_CODE_POLICY_DENIED" => Some(Self::PolicyDenied),
-            "ERROR_CODE_ACCESS_NOT_FOUND" => Some(Self::AccessNotFound),
-            "ERROR_CODE_ACCESS_EXISTS" => Some(Self::AccessExists),
-            "ERROR_CODE_CLUSTER_VERSION" => Some(Self::ClusterVersion),
-            "ERROR_CODE_TX_CONFLICT" => Some(Self::TxConflict),
-            "ERROR_CODE_ENTITY_NOT_FOUND" => Some(Self::EntityNotFound),
-            "ERROR_CODE_REFERENCE_NOT_FOUND" => Some(Self::ReferenceNotFound),
-            "ERROR_CODE_ENTITY_REFERENCED" => Some(Self::EntityReferenced),
-            "ERROR_CODE_NESTED_COMMIT" => Some(Self::NestedCommit),
-            "ERROR_CODE_REVERT_CONFLICT" => Some(Self::RevertConflict),
-            "ERROR_CODE_NOT_REVERTIBLE" => Some(Self::NotRevertible),
-            "ERROR_CODE_STRICT_WARNING" => Some(Self::StrictWarning),
-            "ERROR_CODE_TRUNCATED_READ" => Some(Self::TruncatedRead),
-            "ERROR_CODE_CALL_CONFLICT" => Some(Self::CallConflict),
-            "ERROR_CODE_ACCESS_WIDENED" => Some(Self::AccessWidened),
-            "ERROR_CODE_BACKUP_INCOMPLETE" => Some(Self::BackupIncomplete),
-            _ => None,
-        }
-    }
-}
-/// The code and location of an error.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ErrorDetail {
-    #[prost(enumeration = "ErrorCode", tag = "1")]
-    pub code: i32,
-    /// The location of the error. Unset if the error is not caused by a specific request field.
-    #[prost(message, optional, tag = "2")]
-    pub place: ::core::option::Option<SourcePlace>,
-}
-/// A likely mistake in a valid request. It does not change the result. See docs/pitfalls.md.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WarningDetail {
-    /// The stable name, such as "PULL_TRUNCATED". Later servers can add codes.
-    #[prost(string, tag = "1")]
-    pub code: ::prost::alloc::string::String,
-    /// What was found. The wording can change.
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// The correction. The wording can change.
-    #[prost(string, tag = "3")]
-    pub hint: ::prost::alloc::string::String,
-    /// The part of the request that causes the warning.
-    #[prost(message, optional, tag = "4")]
-    pub place: ::core::option::Option<SourcePlace>,
-    /// The section of the manual that explains the code, such as "docs/pitfalls.md#pull_truncated".
-    #[prost(string, tag = "5")]
-    pub documentation: ::prost::alloc::string::String,
-}
-/// The location of an error in a request.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SourcePlace {
-    /// The path of the request field, with zero-based indexes. Examples: "query", "args\[1\]", "inputs\[1\]", "tx_data",
-    /// "database.speculated\[0\]".
-    #[prost(string, tag = "1")]
-    pub field: ::prost::alloc::string::String,
-    /// The start of the invalid range in the field's text, as a zero-based UTF-8 byte offset. Both offsets are 0 if the
-    /// error applies to the whole field.
-    #[prost(uint32, tag = "2")]
-    pub start_byte: u32,
-    /// The end of the range, exclusive.
-    #[prost(uint32, tag = "3")]
-    pub end_byte: u32,
-    /// The line on which the range starts, counting from 1. It is 0 if the error applies to the whole field.
-    #[prost(uint32, tag = "4")]
-    pub line: u32,
-    /// The column at which the range starts, in characters, counting from 1. It is 0 if the error applies to the whole
-    /// field.
-    #[prost(uint32, tag = "5")]
-    pub column: u32,
-}
 /// A single value. If no kind is set, the value has a kind that is newer than the reader. Treat this as an error, never
 /// as nil.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4747,10 +4099,6 @@ pub struct Chunk {
     /// The total number of rows sent since the start of the result, including this chunk.
     #[prost(uint64, tag = "4")]
     pub rows_sent: u64,
-    /// Likely mistakes that the data has revealed, such as a pull that was cut by the default limit. A warning arrives no
-    /// later than the first row that it concerns, and can be repeated after a result is resumed.
-    #[prost(message, repeated, tag = "5")]
-    pub warnings: ::prost::alloc::vec::Vec<WarningDetail>,
 }
 /// The values of one column. The server uses the most compact kind that can represent all of them, so the kind can
 /// change between chunks.
@@ -5111,10 +4459,6 @@ pub struct ResultHeader {
     /// Identifies the result. It is the same for all parts of one result.
     #[prost(bytes = "bytes", tag = "7")]
     pub cursor_id: ::prost::bytes::Bytes,
-    /// Likely mistakes that are known before the query runs, such as the comparison of an instant with a string. Those
-    /// that depend on the data are in `Chunk.warnings`.
-    #[prost(message, repeated, tag = "9")]
-    pub warning_details: ::prost::alloc::vec::Vec<WarningDetail>,
 }
 /// The last message of every result.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5211,10 +4555,6 @@ pub struct TransactionReport {
     /// To get all of them, resend the transaction with the same id and a larger `answer_bytes`.
     #[prost(uint64, tag = "9")]
     pub tempid_count: u64,
-    /// Likely mistakes in the transaction, which has been committed nevertheless. The report of a resent transaction can
-    /// omit them.
-    #[prost(message, repeated, tag = "10")]
-    pub warnings: ::prost::alloc::vec::Vec<WarningDetail>,
 }
 /// The shape of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -5300,6 +4640,647 @@ impl ReturnKeyKind {
             _ => None,
         }
     }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ErrorCode {
+    /// The code is newer than the reader. The gRPC status code still gives the kind of error.
+    Unspecified = 0,
+    /// The member that received the request is not the leader, and could not forward the request in time.
+    NotLeader = 1,
+    /// The transaction was not applied because an earlier transaction in the same stream was not committed.
+    NotApplied = 2,
+    /// The request was sent but no response arrived, so it may or may not have taken effect.
+    UnknownOutcome = 3,
+    /// No server responded at any known address.
+    Unreachable = 4,
+    /// The server is starting and cannot serve requests yet.
+    NotReady = 5,
+    /// The server is shutting down and does not accept new requests.
+    Draining = 6,
+    /// An index segment was not found in any reachable store.
+    SegmentUnavailable = 7,
+    /// The server did not catch up to the requested basis in time.
+    BasisNotReached = 8,
+    /// The stream was closed because the receiver did not read from it for too long.
+    StreamStalled = 9,
+    /// The caller cancelled the request.
+    Cancelled = 10,
+    /// The request did not complete before its deadline.
+    DeadlineExceeded = 11,
+    /// The input ends in the middle of a form.
+    EdnUnexpectedEof = 12,
+    /// A closing bracket has no opening bracket, or does not match it.
+    EdnUnbalanced = 13,
+    /// Forms exceed the maximum nesting depth, which the message states.
+    EdnTooDeep = 14,
+    /// A string or character contains an invalid escape sequence or invalid UTF-8.
+    EdnInvalidString = 15,
+    /// The input contains characters that do not form a valid keyword, symbol, number or other token.
+    EdnInvalidToken = 16,
+    /// A number is malformed or out of range for its type.
+    EdnInvalidNumber = 17,
+    /// A map contains a duplicate key, or a set contains a duplicate element.
+    EdnDuplicateKey = 18,
+    /// A map contains a key without a value.
+    EdnOddMap = 19,
+    /// A form has a tag that is not supported in this context.
+    EdnUnknownTag = 20,
+    /// An `#inst` literal is not a valid timestamp.
+    EdnBadInst = 21,
+    /// A `#uuid` literal is not a valid UUID.
+    EdnBadUuid = 22,
+    /// The form after a tag is missing or is not valid for that tag.
+    EdnBadTagged = 23,
+    /// The input contains more than one form, but only one is expected.
+    EdnTrailing = 24,
+    /// The value of a datom cannot be nil.
+    NilValue = 25,
+    /// A form is neither an operation nor an entity map, or an operation has the wrong arguments.
+    NotTransactionData = 26,
+    /// An entity or attribute identifier could not be resolved.
+    NotAnEntity = 27,
+    /// An ident is used as an attribute, but the entity that it identifies is not an attribute.
+    NotAnAttribute = 28,
+    /// A keyword was expected, but another type of value was found.
+    NotAKeyword = 29,
+    /// The first element of an operation is not a transaction function.
+    NotADataFunction = 30,
+    /// A value does not match the type of its attribute.
+    WrongTypeForAttribute = 31,
+    /// A transaction contains two conflicting datoms: it asserts two values for an attribute of cardinality one, or both
+    /// asserts and retracts the same fact. The details `d1` and `d2` contain the datoms.
+    DatomsConflict = 32,
+    /// The new value of a `:db/cas` operation is nil.
+    InvalidCas = 33,
+    /// A `:db/cas` operation uses an attribute of cardinality many.
+    InvalidCasMany = 34,
+    /// A number is not a valid entity id, or is an id that this database has not allocated.
+    InvalidEntityId = 35,
+    /// A lookup ref is not a pair of an attribute and a value.
+    InvalidLookupRef = 36,
+    /// A lookup ref uses an attribute that is not unique.
+    LookupRefAttrNotUnique = 37,
+    /// A nested map has no identity and is not a component of its parent.
+    InvalidNestedEntity = 38,
+    /// A tempid is used only as a value, and has no attributes in the transaction.
+    TempidNotAnEntity = 39,
+    /// The specified `:db/txInstant` is earlier than that of the previous transaction.
+    PastTxInstant = 40,
+    /// The specified `:db/txInstant` is later than the current time on the writer.
+    FutureTxInstant = 41,
+    /// The transaction would change or retract the `:db/txInstant` of an earlier transaction.
+    ResetTxInstant = 42,
+    /// The transaction would add an entity to the schema partition that is neither an attribute nor a partition.
+    SchemaWithoutInstall = 43,
+    /// The transaction sets a schema property on an entity that is not part of the schema.
+    NotInSystemPartition = 44,
+    /// An attribute definition has no ident.
+    AttributeIdentMissing = 45,
+    /// An attribute definition is invalid. The message gives the reason.
+    InvalidInstallAttribute = 46,
+    /// The change to the attribute is not allowed. The `error` detail identifies the violated rule, and other details
+    /// identify the conflicting data.
+    InvalidAlterAttribute = 47,
+    /// A cause of INVALID_ALTER_ATTRIBUTE: an attribute with current or historical data cannot become unique until it is
+    /// indexed by value.
+    UniqueWithoutIndex = 48,
+    /// A cause of INVALID_ALTER_ATTRIBUTE: the attribute cannot become unique because two entities have the same value.
+    UniqueViolation = 49,
+    /// A cause of INVALID_ALTER_ATTRIBUTE: the attribute cannot change to cardinality one because an entity has several
+    /// values.
+    CardinalityViolation = 50,
+    /// A cause of INVALID_ALTER_ATTRIBUTE: the property cannot be changed after the attribute is installed.
+    UnsupportedAlterSchema = 51,
+    /// A value does not match the definition of its tuple attribute.
+    InvalidTupleValue = 52,
+    /// An attribute predicate (`:db.attr/preds`) rejected the value.
+    AttrPred = 53,
+    /// An entity is missing an attribute that its entity spec (`:db/ensure`) requires.
+    EntityAttr = 54,
+    /// A predicate of an entity spec (`:db.entity/preds`) rejected the state of the entity after the transaction.
+    EntityPred = 55,
+    /// Tempids take their partitions from each other in a cycle, and none of them specifies one.
+    CycleInAffinity = 56,
+    /// An ident is in a reserved namespace: `db`, `annals`, or one that starts with `db.` or `annals.`.
+    ReservedNamespace = 57,
+    /// A value exceeds the maximum size. The details `limit` and `seen` give the maximum and the actual size.
+    ValueOutOfRange = 58,
+    /// A transaction exceeds a size limit. The details `limit` and `seen` give the maximum and the actual size.
+    TxTooLarge = 59,
+    /// The stored functions in a transaction exceeded the limit on the work that they can perform.
+    FuelExhausted = 60,
+    /// The transaction id was already used for a transaction with different data.
+    TxIdReused = 61,
+    /// The transaction id is not a valid UUID, or is specified in the transaction data.
+    TxIdInvalid = 62,
+    /// The query is empty.
+    QueryEmpty = 63,
+    /// The query is malformed.
+    InvalidQuery = 64,
+    /// A query clause is malformed.
+    InvalidClause = 65,
+    /// An aggregate is unknown or has the wrong arguments.
+    InvalidAggregate = 66,
+    /// A variable in `:find` or `:with` is not bound by any clause.
+    UnboundQueryVariables = 67,
+    /// A clause requires variables that no other clause or input can bind.
+    InsufficientBinding = 68,
+    /// A binding form was expected: a variable, a tuple, a collection or a relation.
+    NotABindingForm = 69,
+    /// A clause reads from a data source that is neither a database nor a collection of rows.
+    InvalidDataSource = 70,
+    /// The query received fewer arguments than `:in` declares.
+    TooFewInputs = 71,
+    /// The arguments do not match the inputs in `:in`.
+    ArgsMismatch = 72,
+    /// The query calls an unknown function.
+    UnknownFunction = 73,
+    /// No rule with this name and number of arguments is defined.
+    UnknownRule = 74,
+    /// A rule is malformed.
+    InvalidRule = 75,
+    /// A rule calls itself through `not`, so its result is undefined.
+    Unstratifiable = 76,
+    /// A function could not be evaluated for its arguments.
+    FunctionFailed = 77,
+    /// The body of a stored function is invalid: it has an unknown key, or its query could never run.
+    InvalidFunction = 78,
+    /// A stored function rejected its arguments because they do not meet its requirements.
+    FunctionRefused = 79,
+    /// A function attempted to divide by zero.
+    DivisionByZero = 80,
+    /// The result of an integer operation does not fit in 64 bits.
+    IntegerOverflow = 81,
+    /// The request reads the value index, but the attribute is not indexed by value.
+    AttributeNotIndexed = 82,
+    /// A pull pattern or an index-pull request is malformed.
+    InvalidPull = 83,
+    /// An element of a pull pattern is not an attribute, or has invalid options or an invalid subpattern.
+    InvalidAttrSpec = 84,
+    /// The recursion depth in a pull pattern is not a positive number.
+    InvalidRecurLimit = 85,
+    /// A pull pattern contains the same attribute twice.
+    PullDuplicateAttribute = 86,
+    /// The operation is not supported on this view of the database, such as a history view or a past state.
+    InvalidView = 87,
+    /// A request has an invalid argument. The message identifies it.
+    InvalidArgument = 88,
+    /// The database name is invalid.
+    DbName = 89,
+    /// The resume token is corrupt or was not issued by Annals.
+    CursorInvalid = 90,
+    /// The resume token belongs to a different request.
+    CursorMismatch = 91,
+    /// The resume token has expired.
+    CursorExpired = 92,
+    /// The state of the database at this t is no longer available. Either an index job discarded the required data, or the
+    /// database does not keep history.
+    BasisCollected = 93,
+    /// The configuration is invalid. The message identifies the setting.
+    Config = 94,
+    /// The data directory is incomplete, belongs to another member, or was not created by Annals.
+    DataDirInvalid = 95,
+    /// The data is in a format that this version does not support.
+    FormatUnsupported = 96,
+    /// The caller could not be authenticated.
+    Unauthenticated = 97,
+    /// The caller does not have the role that this operation requires.
+    RoleMissing = 98,
+    /// The function is not allowed in `:xform`.
+    XformNotAllowed = 99,
+    /// This version does not support the requested feature.
+    Unsupported = 100,
+    /// The database does not exist.
+    DbNotFound = 101,
+    /// The cluster has no member with this id, or it is not a voter or learner as the operation requires.
+    MemberNotFound = 102,
+    /// A file does not exist or cannot be read.
+    FileNotFound = 103,
+    /// The expected value of a `:db/cas` operation does not match the current value. The `value` detail contains the
+    /// current value.
+    CasFailed = 104,
+    /// Two entities would have the same unique value, or the unique values of a tempid resolve to two different entities.
+    /// The `holder` detail identifies the entity that has the value.
+    UniqueConflict = 105,
+    /// A stored function rejected the transaction because the database is not in the required state.
+    FunctionConflict = 106,
+    /// A database with this name already exists.
+    DbExists = 107,
+    /// Another membership change is in progress. Only one can run at a time.
+    MembershipChanging = 108,
+    /// The member to be replaced or added already exists and is active.
+    MemberAlive = 109,
+    /// After the change, fewer than a majority of the voters would be available and up to date, so writes would stop.
+    QuorumAtRisk = 110,
+    /// Another process is using the data directory.
+    DataDirLocked = 111,
+    /// The incoming data has a different transaction history from the existing data.
+    Diverged = 112,
+    /// An internal error occurred. This is a bug in Annals.
+    Internal = 113,
+    /// Stored data is corrupt, and no other copy was found.
+    DataLoss = 114,
+    /// A disk or store operation failed.
+    Storage = 115,
+    /// The Raft log of a member is corrupt or missing.
+    DamagedLog = 116,
+    /// Too much work is in progress, or a required resource is busy.
+    Overloaded = 117,
+    /// A message exceeds the maximum size for its connection.
+    MessageTooLarge = 118,
+    /// The query has too many clauses or is nested too deeply.
+    QueryTooComplex = 119,
+    /// The query exceeded its memory limit.
+    MemoryBudgetExceeded = 120,
+    /// The query exceeded its row limit.
+    RowsBudgetExceeded = 121,
+    /// The pull exceeded the maximum depth.
+    PullTooDeep = 122,
+    /// The disk of a server is full.
+    DiskFull = 123,
+    /// An excision has incompatible options, or targets data that cannot be excised, such as the schema or transaction
+    /// times.
+    InvalidExcision = 124,
+    /// The server has had no contact with the cluster for too long to know whether the caller's rights are still valid.
+    AccessStale = 125,
+    /// The caller's row-level policy does not permit the transaction or the operation, or cannot be evaluated.
+    PolicyDenied = 126,
+    /// No access key or grant has this name.
+    AccessNotFound = 127,
+    /// A different access key or grant with this name already exists.
+    AccessExists = 128,
+    /// The operation needs a later cluster version, or a process is too old for the cluster version.
+    ClusterVersion = 129,
+    /// A serializable transaction cannot continue, because something that it has read has changed.
+    TxConflict = 130,
+    /// The entity that the transaction writes to, or the transaction that it reverts, does not exist.
+    EntityNotFound = 131,
+    /// A checked reference points to an entity that does not exist, or is not of the required kind.
+    ReferenceNotFound = 132,
+    /// The transaction deletes an entity, or removes its identifying attribute, while a checked reference points to it.
+    EntityReferenced = 133,
+    /// A serializable transaction conflicts with a commit that its own function has made.
+    NestedCommit = 134,
+    /// A transaction cannot be reverted, because later transactions have changed its facts or its entities.
+    RevertConflict = 135,
+    /// A transaction cannot be reverted completely, for example because it changed the schema or a part of it has been
+    /// excised.
+    NotRevertible = 136,
+    /// A call of a stored function reads or changes what another part of the same transaction changes. All calls read the
+    /// state before the transaction, so an update would be lost.
+    CallConflict = 139,
+    /// The request would give a credential access that it does not name, for example by lifting a policy.
+    AccessWidened = 140,
+    /// A backup or a copy is unfinished, or does not record the access rules that a restore needs.
+    BackupIncomplete = 141,
+    /// An aggregate has two readings, because the query does not say which rows it counts.
+    AmbiguousAggregate = 142,
+    /// A query for one value or one tuple has found several.
+    TooManyRows = 143,
+    /// A query compares or matches values whose types decide the outcome, whatever the data is.
+    IncomparableTypes = 144,
+    /// A variable or a clause is not joined with the rest of its query, so it would match anything.
+    UnjoinedVariable = 145,
+    /// A stored function was installed before 0.4.0, and can have another result under the current rules for queries.
+    OutdatedFunction = 146,
+}
+impl ErrorCode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ERROR_CODE_UNSPECIFIED",
+            Self::NotLeader => "ERROR_CODE_NOT_LEADER",
+            Self::NotApplied => "ERROR_CODE_NOT_APPLIED",
+            Self::UnknownOutcome => "ERROR_CODE_UNKNOWN_OUTCOME",
+            Self::Unreachable => "ERROR_CODE_UNREACHABLE",
+            Self::NotReady => "ERROR_CODE_NOT_READY",
+            Self::Draining => "ERROR_CODE_DRAINING",
+            Self::SegmentUnavailable => "ERROR_CODE_SEGMENT_UNAVAILABLE",
+            Self::BasisNotReached => "ERROR_CODE_BASIS_NOT_REACHED",
+            Self::StreamStalled => "ERROR_CODE_STREAM_STALLED",
+            Self::Cancelled => "ERROR_CODE_CANCELLED",
+            Self::DeadlineExceeded => "ERROR_CODE_DEADLINE_EXCEEDED",
+            Self::EdnUnexpectedEof => "ERROR_CODE_EDN_UNEXPECTED_EOF",
+            Self::EdnUnbalanced => "ERROR_CODE_EDN_UNBALANCED",
+            Self::EdnTooDeep => "ERROR_CODE_EDN_TOO_DEEP",
+            Self::EdnInvalidString => "ERROR_CODE_EDN_INVALID_STRING",
+            Self::EdnInvalidToken => "ERROR_CODE_EDN_INVALID_TOKEN",
+            Self::EdnInvalidNumber => "ERROR_CODE_EDN_INVALID_NUMBER",
+            Self::EdnDuplicateKey => "ERROR_CODE_EDN_DUPLICATE_KEY",
+            Self::EdnOddMap => "ERROR_CODE_EDN_ODD_MAP",
+            Self::EdnUnknownTag => "ERROR_CODE_EDN_UNKNOWN_TAG",
+            Self::EdnBadInst => "ERROR_CODE_EDN_BAD_INST",
+            Self::EdnBadUuid => "ERROR_CODE_EDN_BAD_UUID",
+            Self::EdnBadTagged => "ERROR_CODE_EDN_BAD_TAGGED",
+            Self::EdnTrailing => "ERROR_CODE_EDN_TRAILING",
+            Self::NilValue => "ERROR_CODE_NIL_VALUE",
+            Self::NotTransactionData => "ERROR_CODE_NOT_TRANSACTION_DATA",
+            Self::NotAnEntity => "ERROR_CODE_NOT_AN_ENTITY",
+            Self::NotAnAttribute => "ERROR_CODE_NOT_AN_ATTRIBUTE",
+            Self::NotAKeyword => "ERROR_CODE_NOT_A_KEYWORD",
+            Self::NotADataFunction => "ERROR_CODE_NOT_A_DATA_FUNCTION",
+            Self::WrongTypeForAttribute => "ERROR_CODE_WRONG_TYPE_FOR_ATTRIBUTE",
+            Self::DatomsConflict => "ERROR_CODE_DATOMS_CONFLICT",
+            Self::InvalidCas => "ERROR_CODE_INVALID_CAS",
+            Self::InvalidCasMany => "ERROR_CODE_INVALID_CAS_MANY",
+            Self::InvalidEntityId => "ERROR_CODE_INVALID_ENTITY_ID",
+            Self::InvalidLookupRef => "ERROR_CODE_INVALID_LOOKUP_REF",
+            Self::LookupRefAttrNotUnique => "ERROR_CODE_LOOKUP_REF_ATTR_NOT_UNIQUE",
+            Self::InvalidNestedEntity => "ERROR_CODE_INVALID_NESTED_ENTITY",
+            Self::TempidNotAnEntity => "ERROR_CODE_TEMPID_NOT_AN_ENTITY",
+            Self::PastTxInstant => "ERROR_CODE_PAST_TX_INSTANT",
+            Self::FutureTxInstant => "ERROR_CODE_FUTURE_TX_INSTANT",
+            Self::ResetTxInstant => "ERROR_CODE_RESET_TX_INSTANT",
+            Self::SchemaWithoutInstall => "ERROR_CODE_SCHEMA_WITHOUT_INSTALL",
+            Self::NotInSystemPartition => "ERROR_CODE_NOT_IN_SYSTEM_PARTITION",
+            Self::AttributeIdentMissing => "ERROR_CODE_ATTRIBUTE_IDENT_MISSING",
+            Self::InvalidInstallAttribute => "ERROR_CODE_INVALID_INSTALL_ATTRIBUTE",
+            Self::InvalidAlterAttribute => "ERROR_CODE_INVALID_ALTER_ATTRIBUTE",
+            Self::UniqueWithoutIndex => "ERROR_CODE_UNIQUE_WITHOUT_INDEX",
+            Self::UniqueViolation => "ERROR_CODE_UNIQUE_VIOLATION",
+            Self::CardinalityViolation => "ERROR_CODE_CARDINALITY_VIOLATION",
+            Self::UnsupportedAlterSchema => "ERROR_CODE_UNSUPPORTED_ALTER_SCHEMA",
+            Self::InvalidTupleValue => "ERROR_CODE_INVALID_TUPLE_VALUE",
+            Self::AttrPred => "ERROR_CODE_ATTR_PRED",
+            Self::EntityAttr => "ERROR_CODE_ENTITY_ATTR",
+            Self::EntityPred => "ERROR_CODE_ENTITY_PRED",
+            Self::CycleInAffinity => "ERROR_CODE_CYCLE_IN_AFFINITY",
+            Self::ReservedNamespace => "ERROR_CODE_RESERVED_NAMESPACE",
+            Self::ValueOutOfRange => "ERROR_CODE_VALUE_OUT_OF_RANGE",
+            Self::TxTooLarge => "ERROR_CODE_TX_TOO_LARGE",
+            Self::FuelExhausted => "ERROR_CODE_FUEL_EXHAUSTED",
+            Self::TxIdReused => "ERROR_CODE_TX_ID_REUSED",
+            Self::TxIdInvalid => "ERROR_CODE_TX_ID_INVALID",
+            Self::QueryEmpty => "ERROR_CODE_QUERY_EMPTY",
+            Self::InvalidQuery => "ERROR_CODE_INVALID_QUERY",
+            Self::InvalidClause => "ERROR_CODE_INVALID_CLAUSE",
+            Self::InvalidAggregate => "ERROR_CODE_INVALID_AGGREGATE",
+            Self::UnboundQueryVariables => "ERROR_CODE_UNBOUND_QUERY_VARIABLES",
+            Self::InsufficientBinding => "ERROR_CODE_INSUFFICIENT_BINDING",
+            Self::NotABindingForm => "ERROR_CODE_NOT_A_BINDING_FORM",
+            Self::InvalidDataSource => "ERROR_CODE_INVALID_DATA_SOURCE",
+            Self::TooFewInputs => "ERROR_CODE_TOO_FEW_INPUTS",
+            Self::ArgsMismatch => "ERROR_CODE_ARGS_MISMATCH",
+            Self::UnknownFunction => "ERROR_CODE_UNKNOWN_FUNCTION",
+            Self::UnknownRule => "ERROR_CODE_UNKNOWN_RULE",
+            Self::InvalidRule => "ERROR_CODE_INVALID_RULE",
+            Self::Unstratifiable => "ERROR_CODE_UNSTRATIFIABLE",
+            Self::FunctionFailed => "ERROR_CODE_FUNCTION_FAILED",
+            Self::InvalidFunction => "ERROR_CODE_INVALID_FUNCTION",
+            Self::FunctionRefused => "ERROR_CODE_FUNCTION_REFUSED",
+            Self::DivisionByZero => "ERROR_CODE_DIVISION_BY_ZERO",
+            Self::IntegerOverflow => "ERROR_CODE_INTEGER_OVERFLOW",
+            Self::AttributeNotIndexed => "ERROR_CODE_ATTRIBUTE_NOT_INDEXED",
+            Self::InvalidPull => "ERROR_CODE_INVALID_PULL",
+            Self::InvalidAttrSpec => "ERROR_CODE_INVALID_ATTR_SPEC",
+            Self::InvalidRecurLimit => "ERROR_CODE_INVALID_RECUR_LIMIT",
+            Self::PullDuplicateAttribute => "ERROR_CODE_PULL_DUPLICATE_ATTRIBUTE",
+            Self::InvalidView => "ERROR_CODE_INVALID_VIEW",
+            Self::InvalidArgument => "ERROR_CODE_INVALID_ARGUMENT",
+            Self::DbName => "ERROR_CODE_DB_NAME",
+            Self::CursorInvalid => "ERROR_CODE_CURSOR_INVALID",
+            Self::CursorMismatch => "ERROR_CODE_CURSOR_MISMATCH",
+            Self::CursorExpired => "ERROR_CODE_CURSOR_EXPIRED",
+            Self::BasisCollected => "ERROR_CODE_BASIS_COLLECTED",
+            Self::Config => "ERROR_CODE_CONFIG",
+            Self::DataDirInvalid => "ERROR_CODE_DATA_DIR_INVALID",
+            Self::FormatUnsupported => "ERROR_CODE_FORMAT_UNSUPPORTED",
+            Self::Unauthenticated => "ERROR_CODE_UNAUTHENTICATED",
+            Self::RoleMissing => "ERROR_CODE_ROLE_MISSING",
+            Self::XformNotAllowed => "ERROR_CODE_XFORM_NOT_ALLOWED",
+            Self::Unsupported => "ERROR_CODE_UNSUPPORTED",
+            Self::DbNotFound => "ERROR_CODE_DB_NOT_FOUND",
+            Self::MemberNotFound => "ERROR_CODE_MEMBER_NOT_FOUND",
+            Self::FileNotFound => "ERROR_CODE_FILE_NOT_FOUND",
+            Self::CasFailed => "ERROR_CODE_CAS_FAILED",
+            Self::UniqueConflict => "ERROR_CODE_UNIQUE_CONFLICT",
+            Self::FunctionConflict => "ERROR_CODE_FUNCTION_CONFLICT",
+            Self::DbExists => "ERROR_CODE_DB_EXISTS",
+            Self::MembershipChanging => "ERROR_CODE_MEMBERSHIP_CHANGING",
+            Self::MemberAlive => "ERROR_CODE_MEMBER_ALIVE",
+            Self::QuorumAtRisk => "ERROR_CODE_QUORUM_AT_RISK",
+            Self::DataDirLocked => "ERROR_CODE_DATA_DIR_LOCKED",
+            Self::Diverged => "ERROR_CODE_DIVERGED",
+            Self::Internal => "ERROR_CODE_INTERNAL",
+            Self::DataLoss => "ERROR_CODE_DATA_LOSS",
+            Self::Storage => "ERROR_CODE_STORAGE",
+            Self::DamagedLog => "ERROR_CODE_DAMAGED_LOG",
+            Self::Overloaded => "ERROR_CODE_OVERLOADED",
+            Self::MessageTooLarge => "ERROR_CODE_MESSAGE_TOO_LARGE",
+            Self::QueryTooComplex => "ERROR_CODE_QUERY_TOO_COMPLEX",
+            Self::MemoryBudgetExceeded => "ERROR_CODE_MEMORY_BUDGET_EXCEEDED",
+            Self::RowsBudgetExceeded => "ERROR_CODE_ROWS_BUDGET_EXCEEDED",
+            Self::PullTooDeep => "ERROR_CODE_PULL_TOO_DEEP",
+            Self::DiskFull => "ERROR_CODE_DISK_FULL",
+            Self::InvalidExcision => "ERROR_CODE_INVALID_EXCISION",
+            Self::AccessStale => "ERROR_CODE_ACCESS_STALE",
+            Self::PolicyDenied => "ERROR_CODE_POLICY_DENIED",
+            Self::AccessNotFound => "ERROR_CODE_ACCESS_NOT_FOUND",
+            Self::AccessExists => "ERROR_CODE_ACCESS_EXISTS",
+            Self::ClusterVersion => "ERROR_CODE_CLUSTER_VERSION",
+            Self::TxConflict => "ERROR_CODE_TX_CONFLICT",
+            Self::EntityNotFound => "ERROR_CODE_ENTITY_NOT_FOUND",
+            Self::ReferenceNotFound => "ERROR_CODE_REFERENCE_NOT_FOUND",
+            Self::EntityReferenced => "ERROR_CODE_ENTITY_REFERENCED",
+            Self::NestedCommit => "ERROR_CODE_NESTED_COMMIT",
+            Self::RevertConflict => "ERROR_CODE_REVERT_CONFLICT",
+            Self::NotRevertible => "ERROR_CODE_NOT_REVERTIBLE",
+            Self::CallConflict => "ERROR_CODE_CALL_CONFLICT",
+            Self::AccessWidened => "ERROR_CODE_ACCESS_WIDENED",
+            Self::BackupIncomplete => "ERROR_CODE_BACKUP_INCOMPLETE",
+            Self::AmbiguousAggregate => "ERROR_CODE_AMBIGUOUS_AGGREGATE",
+            Self::TooManyRows => "ERROR_CODE_TOO_MANY_ROWS",
+            Self::IncomparableTypes => "ERROR_CODE_INCOMPARABLE_TYPES",
+            Self::UnjoinedVariable => "ERROR_CODE_UNJOINED_VARIABLE",
+            Self::OutdatedFunction => "ERROR_CODE_OUTDATED_FUNCTION",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ERROR_CODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ERROR_CODE_NOT_LEADER" => Some(Self::NotLeader),
+            "ERROR_CODE_NOT_APPLIED" => Some(Self::NotApplied),
+            "ERROR_CODE_UNKNOWN_OUTCOME" => Some(Self::UnknownOutcome),
+            "ERROR_CODE_UNREACHABLE" => Some(Self::Unreachable),
+            "ERROR_CODE_NOT_READY" => Some(Self::NotReady),
+            "ERROR_CODE_DRAINING" => Some(Self::Draining),
+            "ERROR_CODE_SEGMENT_UNAVAILABLE" => Some(Self::SegmentUnavailable),
+            "ERROR_CODE_BASIS_NOT_REACHED" => Some(Self::BasisNotReached),
+            "ERROR_CODE_STREAM_STALLED" => Some(Self::StreamStalled),
+            "ERROR_CODE_CANCELLED" => Some(Self::Cancelled),
+            "ERROR_CODE_DEADLINE_EXCEEDED" => Some(Self::DeadlineExceeded),
+            "ERROR_CODE_EDN_UNEXPECTED_EOF" => Some(Self::EdnUnexpectedEof),
+            "ERROR_CODE_EDN_UNBALANCED" => Some(Self::EdnUnbalanced),
+            "ERROR_CODE_EDN_TOO_DEEP" => Some(Self::EdnTooDeep),
+            "ERROR_CODE_EDN_INVALID_STRING" => Some(Self::EdnInvalidString),
+            "ERROR_CODE_EDN_INVALID_TOKEN" => Some(Self::EdnInvalidToken),
+            "ERROR_CODE_EDN_INVALID_NUMBER" => Some(Self::EdnInvalidNumber),
+            "ERROR_CODE_EDN_DUPLICATE_KEY" => Some(Self::EdnDuplicateKey),
+            "ERROR_CODE_EDN_ODD_MAP" => Some(Self::EdnOddMap),
+            "ERROR_CODE_EDN_UNKNOWN_TAG" => Some(Self::EdnUnknownTag),
+            "ERROR_CODE_EDN_BAD_INST" => Some(Self::EdnBadInst),
+            "ERROR_CODE_EDN_BAD_UUID" => Some(Self::EdnBadUuid),
+            "ERROR_CODE_EDN_BAD_TAGGED" => Some(Self::EdnBadTagged),
+            "ERROR_CODE_EDN_TRAILING" => Some(Self::EdnTrailing),
+            "ERROR_CODE_NIL_VALUE" => Some(Self::NilValue),
+            "ERROR_CODE_NOT_TRANSACTION_DATA" => Some(Self::NotTransactionData),
+            "ERROR_CODE_NOT_AN_ENTITY" => Some(Self::NotAnEntity),
+            "ERROR_CODE_NOT_AN_ATTRIBUTE" => Some(Self::NotAnAttribute),
+            "ERROR_CODE_NOT_A_KEYWORD" => Some(Self::NotAKeyword),
+            "ERROR_CODE_NOT_A_DATA_FUNCTION" => Some(Self::NotADataFunction),
+            "ERROR_CODE_WRONG_TYPE_FOR_ATTRIBUTE" => Some(Self::WrongTypeForAttribute),
+            "ERROR_CODE_DATOMS_CONFLICT" => Some(Self::DatomsConflict),
+            "ERROR_CODE_INVALID_CAS" => Some(Self::InvalidCas),
+            "ERROR_CODE_INVALID_CAS_MANY" => Some(Self::InvalidCasMany),
+            "ERROR_CODE_INVALID_ENTITY_ID" => Some(Self::InvalidEntityId),
+            "ERROR_CODE_INVALID_LOOKUP_REF" => Some(Self::InvalidLookupRef),
+            "ERROR_CODE_LOOKUP_REF_ATTR_NOT_UNIQUE" => Some(Self::LookupRefAttrNotUnique),
+            "ERROR_CODE_INVALID_NESTED_ENTITY" => Some(Self::InvalidNestedEntity),
+            "ERROR_CODE_TEMPID_NOT_AN_ENTITY" => Some(Self::TempidNotAnEntity),
+            "ERROR_CODE_PAST_TX_INSTANT" => Some(Self::PastTxInstant),
+            "ERROR_CODE_FUTURE_TX_INSTANT" => Some(Self::FutureTxInstant),
+            "ERROR_CODE_RESET_TX_INSTANT" => Some(Self::ResetTxInstant),
+            "ERROR_CODE_SCHEMA_WITHOUT_INSTALL" => Some(Self::SchemaWithoutInstall),
+            "ERROR_CODE_NOT_IN_SYSTEM_PARTITION" => Some(Self::NotInSystemPartition),
+            "ERROR_CODE_ATTRIBUTE_IDENT_MISSING" => Some(Self::AttributeIdentMissing),
+            "ERROR_CODE_INVALID_INSTALL_ATTRIBUTE" => Some(Self::InvalidInstallAttribute),
+            "ERROR_CODE_INVALID_ALTER_ATTRIBUTE" => Some(Self::InvalidAlterAttribute),
+            "ERROR_CODE_UNIQUE_WITHOUT_INDEX" => Some(Self::UniqueWithoutIndex),
+            "ERROR_CODE_UNIQUE_VIOLATION" => Some(Self::UniqueViolation),
+            "ERROR_CODE_CARDINALITY_VIOLATION" => Some(Self::CardinalityViolation),
+            "ERROR_CODE_UNSUPPORTED_ALTER_SCHEMA" => Some(Self::UnsupportedAlterSchema),
+            "ERROR_CODE_INVALID_TUPLE_VALUE" => Some(Self::InvalidTupleValue),
+            "ERROR_CODE_ATTR_PRED" => Some(Self::AttrPred),
+            "ERROR_CODE_ENTITY_ATTR" => Some(Self::EntityAttr),
+            "ERROR_CODE_ENTITY_PRED" => Some(Self::EntityPred),
+            "ERROR_CODE_CYCLE_IN_AFFINITY" => Some(Self::CycleInAffinity),
+            "ERROR_CODE_RESERVED_NAMESPACE" => Some(Self::ReservedNamespace),
+            "ERROR_CODE_VALUE_OUT_OF_RANGE" => Some(Self::ValueOutOfRange),
+            "ERROR_CODE_TX_TOO_LARGE" => Some(Self::TxTooLarge),
+            "ERROR_CODE_FUEL_EXHAUSTED" => Some(Self::FuelExhausted),
+            "ERROR_CODE_TX_ID_REUSED" => Some(Self::TxIdReused),
+            "ERROR_CODE_TX_ID_INVALID" => Some(Self::TxIdInvalid),
+            "ERROR_CODE_QUERY_EMPTY" => Some(Self::QueryEmpty),
+            "ERROR_CODE_INVALID_QUERY" => Some(Self::InvalidQuery),
+            "ERROR_CODE_INVALID_CLAUSE" => Some(Self::InvalidClause),
+            "ERROR_CODE_INVALID_AGGREGATE" => Some(Self::InvalidAggregate),
+            "ERROR_CODE_UNBOUND_QUERY_VARIABLES" => Some(Self::UnboundQueryVariables),
+            "ERROR_CODE_INSUFFICIENT_BINDING" => Some(Self::InsufficientBinding),
+            "ERROR_CODE_NOT_A_BINDING_FORM" => Some(Self::NotABindingForm),
+            "ERROR_CODE_INVALID_DATA_SOURCE" => Some(Self::InvalidDataSource),
+            "ERROR_CODE_TOO_FEW_INPUTS" => Some(Self::TooFewInputs),
+            "ERROR_CODE_ARGS_MISMATCH" => Some(Self::ArgsMismatch),
+            "ERROR_CODE_UNKNOWN_FUNCTION" => Some(Self::UnknownFunction),
+            "ERROR_CODE_UNKNOWN_RULE" => Some(Self::UnknownRule),
+            "ERROR_CODE_INVALID_RULE" => Some(Self::InvalidRule),
+            "ERROR_CODE_UNSTRATIFIABLE" => Some(Self::Unstratifiable),
+            "ERROR_CODE_FUNCTION_FAILED" => Some(Self::FunctionFailed),
+            "ERROR_CODE_INVALID_FUNCTION" => Some(Self::InvalidFunction),
+            "ERROR_CODE_FUNCTION_REFUSED" => Some(Self::FunctionRefused),
+            "ERROR_CODE_DIVISION_BY_ZERO" => Some(Self::DivisionByZero),
+            "ERROR_CODE_INTEGER_OVERFLOW" => Some(Self::IntegerOverflow),
+            "ERROR_CODE_ATTRIBUTE_NOT_INDEXED" => Some(Self::AttributeNotIndexed),
+            "ERROR_CODE_INVALID_PULL" => Some(Self::InvalidPull),
+            "ERROR_CODE_INVALID_ATTR_SPEC" => Some(Self::InvalidAttrSpec),
+            "ERROR_CODE_INVALID_RECUR_LIMIT" => Some(Self::InvalidRecurLimit),
+            "ERROR_CODE_PULL_DUPLICATE_ATTRIBUTE" => Some(Self::PullDuplicateAttribute),
+            "ERROR_CODE_INVALID_VIEW" => Some(Self::InvalidView),
+            "ERROR_CODE_INVALID_ARGUMENT" => Some(Self::InvalidArgument),
+            "ERROR_CODE_DB_NAME" => Some(Self::DbName),
+            "ERROR_CODE_CURSOR_INVALID" => Some(Self::CursorInvalid),
+            "ERROR_CODE_CURSOR_MISMATCH" => Some(Self::CursorMismatch),
+            "ERROR_CODE_CURSOR_EXPIRED" => Some(Self::CursorExpired),
+            "ERROR_CODE_BASIS_COLLECTED" => Some(Self::BasisCollected),
+            "ERROR_CODE_CONFIG" => Some(Self::Config),
+            "ERROR_CODE_DATA_DIR_INVALID" => Some(Self::DataDirInvalid),
+            "ERROR_CODE_FORMAT_UNSUPPORTED" => Some(Self::FormatUnsupported),
+            "ERROR_CODE_UNAUTHENTICATED" => Some(Self::Unauthenticated),
+            "ERROR_CODE_ROLE_MISSING" => Some(Self::RoleMissing),
+            "ERROR_CODE_XFORM_NOT_ALLOWED" => Some(Self::XformNotAllowed),
+            "ERROR_CODE_UNSUPPORTED" => Some(Self::Unsupported),
+            "ERROR_CODE_DB_NOT_FOUND" => Some(Self::DbNotFound),
+            "ERROR_CODE_MEMBER_NOT_FOUND" => Some(Self::MemberNotFound),
+            "ERROR_CODE_FILE_NOT_FOUND" => Some(Self::FileNotFound),
+            "ERROR_CODE_CAS_FAILED" => Some(Self::CasFailed),
+            "ERROR_CODE_UNIQUE_CONFLICT" => Some(Self::UniqueConflict),
+            "ERROR_CODE_FUNCTION_CONFLICT" => Some(Self::FunctionConflict),
+            "ERROR_CODE_DB_EXISTS" => Some(Self::DbExists),
+            "ERROR_CODE_MEMBERSHIP_CHANGING" => Some(Self::MembershipChanging),
+            "ERROR_CODE_MEMBER_ALIVE" => Some(Self::MemberAlive),
+            "ERROR_CODE_QUORUM_AT_RISK" => Some(Self::QuorumAtRisk),
+            "ERROR_CODE_DATA_DIR_LOCKED" => Some(Self::DataDirLocked),
+            "ERROR_CODE_DIVERGED" => Some(Self::Diverged),
+            "ERROR_CODE_INTERNAL" => Some(Self::Internal),
+            "ERROR_CODE_DATA_LOSS" => Some(Self::DataLoss),
+            "ERROR_CODE_STORAGE" => Some(Self::Storage),
+            "ERROR_CODE_DAMAGED_LOG" => Some(Self::DamagedLog),
+            "ERROR_CODE_OVERLOADED" => Some(Self::Overloaded),
+            "ERROR_CODE_MESSAGE_TOO_LARGE" => Some(Self::MessageTooLarge),
+            "ERROR_CODE_QUERY_TOO_COMPLEX" => Some(Self::QueryTooComplex),
+            "ERROR_CODE_MEMORY_BUDGET_EXCEEDED" => Some(Self::MemoryBudgetExceeded),
+            "ERROR_CODE_ROWS_BUDGET_EXCEEDED" => Some(Self::RowsBudgetExceeded),
+            "ERROR_CODE_PULL_TOO_DEEP" => Some(Self::PullTooDeep),
+            "ERROR_CODE_DISK_FULL" => Some(Self::DiskFull),
+            "ERROR_CODE_INVALID_EXCISION" => Some(Self::InvalidExcision),
+            "ERROR_CODE_ACCESS_STALE" => Some(Self::AccessStale),
+            "ERROR_CODE_POLICY_DENIED" => Some(Self::PolicyDenied),
+            "ERROR_CODE_ACCESS_NOT_FOUND" => Some(Self::AccessNotFound),
+            "ERROR_CODE_ACCESS_EXISTS" => Some(Self::AccessExists),
+            "ERROR_CODE_CLUSTER_VERSION" => Some(Self::ClusterVersion),
+            "ERROR_CODE_TX_CONFLICT" => Some(Self::TxConflict),
+            "ERROR_CODE_ENTITY_NOT_FOUND" => Some(Self::EntityNotFound),
+            "ERROR_CODE_REFERENCE_NOT_FOUND" => Some(Self::ReferenceNotFound),
+            "ERROR_CODE_ENTITY_REFERENCED" => Some(Self::EntityReferenced),
+            "ERROR_CODE_NESTED_COMMIT" => Some(Self::NestedCommit),
+            "ERROR_CODE_REVERT_CONFLICT" => Some(Self::RevertConflict),
+            "ERROR_CODE_NOT_REVERTIBLE" => Some(Self::NotRevertible),
+            "ERROR_CODE_CALL_CONFLICT" => Some(Self::CallConflict),
+            "ERROR_CODE_ACCESS_WIDENED" => Some(Self::AccessWidened),
+            "ERROR_CODE_BACKUP_INCOMPLETE" => Some(Self::BackupIncomplete),
+            "ERROR_CODE_AMBIGUOUS_AGGREGATE" => Some(Self::AmbiguousAggregate),
+            "ERROR_CODE_TOO_MANY_ROWS" => Some(Self::TooManyRows),
+            "ERROR_CODE_INCOMPARABLE_TYPES" => Some(Self::IncomparableTypes),
+            "ERROR_CODE_UNJOINED_VARIABLE" => Some(Self::UnjoinedVariable),
+            "ERROR_CODE_OUTDATED_FUNCTION" => Some(Self::OutdatedFunction),
+            _ => None,
+        }
+    }
+}
+/// The code and location of an error.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErrorDetail {
+    #[prost(enumeration = "ErrorCode", tag = "1")]
+    pub code: i32,
+    /// The location of the error. Unset if the error is not caused by a specific request field.
+    #[prost(message, optional, tag = "2")]
+    pub place: ::core::option::Option<SourcePlace>,
+}
+/// The location of an error in a request.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourcePlace {
+    /// The path of the request field, with zero-based indexes. Examples: "query", "args\[1\]", "inputs\[1\]", "tx_data",
+    /// "database.speculated\[0\]".
+    #[prost(string, tag = "1")]
+    pub field: ::prost::alloc::string::String,
+    /// The start of the invalid range in the field's text, as a zero-based UTF-8 byte offset. Both offsets are 0 if the
+    /// error applies to the whole field.
+    #[prost(uint32, tag = "2")]
+    pub start_byte: u32,
+    /// The end of the range, exclusive.
+    #[prost(uint32, tag = "3")]
+    pub end_byte: u32,
+    /// The line on which the range starts, counting from 1. It is 0 if the error applies to the whole field.
+    #[prost(uint32, tag = "4")]
+    pub line: u32,
+    /// The column at which the range starts, in characters, counting from 1. It is 0 if the error applies to the whole
+    /// field.
+    #[prost(uint32, tag = "5")]
+    pub column: u32,
 }
 /// A position in the history of one database.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6041,9 +6022,6 @@ pub struct PullResponse {
     /// The next `TransactionState.token`, if the read was part of a transaction.
     #[prost(bytes = "bytes", tag = "4")]
     pub transaction_token: ::prost::bytes::Bytes,
-    /// Likely mistakes in the pattern, and values that the default limit has cut off.
-    #[prost(message, repeated, tag = "5")]
-    pub warnings: ::prost::alloc::vec::Vec<WarningDetail>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SpeculateRequest {
@@ -7690,10 +7668,6 @@ pub struct LiveChange {
     /// its copy.
     #[prost(bytes = "bytes", tag = "12")]
     pub digest: ::prost::bytes::Bytes,
-    /// Likely mistakes in the subscription. Each is sent once per stream, no later than the update that it concerns.
-    /// `header` has no warnings.
-    #[prost(message, repeated, tag = "13")]
-    pub warnings: ::prost::alloc::vec::Vec<WarningDetail>,
 }
 /// Replaces consecutive rows of a result.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
