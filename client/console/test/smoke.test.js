@@ -3,11 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   assertAccessible,
-  attribute,
   button,
   cells,
-  commit,
-  downloadCsv,
   eventually,
   link,
   open,
@@ -49,40 +46,13 @@ test("a wrong value is found, explained and restored without typing", async () =
   await eventually(price, "26.50");
 });
 
-test("the warnings of a query and of a transaction are shown", async () => {
-  await server.create("warned", `[${attribute("p/born", "instant")}]`);
-  const { tempids } = await server.transact("warned", '[{:db/id "e" :p/born #inst "2024-01-01"}]');
+test("an ambiguous query is underlined, and its error has the correction", async () => {
   const page = await open(server);
-  const q = '[:find ?e :where [(str "é😀") ?s] [?e :p/born ?b] [(< ?b "2020-01-01")]]';
-  await visit(page, "query", { db: "warned", q });
-  await page.getByText(/INCOMPARABLE_TYPES · query, line 1/).waitFor();
-  assert.match((await page.locator(".cm-lintRange-warning").allTextContents()).join(""), /^[[(<?"].*2020-01-01"/);
-
-  await server.transact(
-    "warned",
-    `[{:db/ident :p/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/many}]`,
-  );
-  await server.transact(
-    "warned",
-    `[{:db/id ${tempids.e} :p/tags [${[...Array(1001).keys()].join(" ")}]}
-    {:db/ident :p/count-tags :db/fn {:params [?e] :where [[(pull $ [:p/tags] ?e) ?p]] :tx [[:db/add ?e :db/doc "counted"]]}}]`,
-  );
-  await visit(page, "transact", { db: "warned", data: `[[:p/count-tags ${tempids.e}]]` });
-  await page.getByText(/PULL_TRUNCATED/).waitFor();
-  await commit(page);
-  await eventually(() => page.getByText(/PULL_TRUNCATED/).count(), 1);
-});
-
-test("a download shows the warning of a row far beyond the first page", async () => {
-  const tags = "{:db/ident :p/tags :db/valueType :db.type/long :db/cardinality :db.cardinality/many}";
-  await server.create("tagged", `[${attribute("p/n", "long")} ${attribute("p/text", "string")} ${tags}]`);
-  const rows = Array.from({ length: 300 }, (_, n) => `{:p/n ${n} :p/text "${"x".repeat(2000)}"}`);
-  await server.transact("tagged", `[${rows.join(" ")} {:p/n 300 :p/tags [${[...Array(1001).keys()].join(" ")}]}]`);
-  const page = await open(server);
-  await visit(page, "query", { db: "tagged", q: "[:find ?n (pull ?e [*]) :where [?e :p/n ?n] :order-by ?n]" });
-  assert.equal((await downloadCsv(page)).length, 302);
-  const dialog = page.getByRole("dialog");
-  await dialog.getByText(/PULL_TRUNCATED/).waitFor();
+  await visit(page, "query", { db: "sample", q: "[:find (count ?year) . :where [?r :release/year ?year]]" });
+  const error = page.getByRole("alert");
+  await error.getByText(/AMBIGUOUS_AGGREGATE · query, line 1/).waitFor();
+  assert.match(await error.textContent(), /:with \?r/);
+  await eventually(async () => (await page.locator(".cm-lintRange-error").allTextContents()).join(""), "(count ?year)");
 });
 
 test("every screen loads without an error, within the download budget", async () => {

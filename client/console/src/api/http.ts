@@ -1,8 +1,8 @@
 // Requests to the public HTTP API (docs/http.md).
 import { reportConnection, reportRejection, session } from "./session.ts";
 
-/** Where an error or a warning is in a parameter, in UTF-8 bytes. */
-export interface Place {
+/** Where an error is in a parameter, in UTF-8 bytes. */
+interface Place {
   field: string;
   line?: number;
   column?: number;

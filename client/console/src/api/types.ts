@@ -1,6 +1,5 @@
 // The responses that the console reads. docs/openapi.json describes them.
 import type { Value } from "../model/value.ts";
-import type { Place } from "./http.ts";
 
 export interface Caller {
   principal: string;
@@ -19,20 +18,9 @@ export interface Column {
   type: string | null;
 }
 
-export interface Warning {
-  code: string;
-  message: string;
-  hint?: string | null;
-  documentation?: string;
-  place?: Place | null;
-}
-
 export interface Page<T> {
   t: number | null;
   columns: Column[];
-  /** Servers up to 0.2.0 send only these. */
-  warnings?: string[];
-  warning_details?: Warning[];
   result: T;
   next?: string | null;
   /** The token of a serializable transaction. */
@@ -50,7 +38,6 @@ export interface Report {
   t: number;
   datoms: DatomRow[];
   replayed?: boolean;
-  warning_details?: Warning[];
   tempids: Record<string, Value>;
   transaction?: string;
 }

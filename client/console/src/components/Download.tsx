@@ -1,23 +1,16 @@
 import { useEffect, useRef, useState } from "react";
 import { Reader, type Snapshot } from "../api/reader.ts";
-import type { Warning } from "../api/types.ts";
 import { useAction } from "../state/load.ts";
 import { Button } from "./Button.tsx";
 import { Dialog } from "./Dialog.tsx";
 import { Failure, Notice } from "./States.tsx";
-import { Warnings } from "./Warnings.tsx";
-
-export interface Exported {
-  file: Blob;
-  warnings?: Warning[];
-}
 
 interface Props {
   snapshot: Snapshot;
   /** The start of the file's name. */
   name: string;
   formats: string[];
-  load: (reader: Reader, format: string) => Promise<Exported>;
+  load: (reader: Reader, format: string) => Promise<Blob>;
 }
 
 /** How long the browser may take to start reading a file. */
@@ -37,16 +30,12 @@ export function Download(props: Props) {
 
 function DownloadDialog({ snapshot, name, formats, load, onClose }: Props & { onClose: () => void }) {
   const action = useAction();
-  const [warnings, setWarnings] = useState<Warning[]>();
   const running = useRef<AbortController>(undefined);
   useEffect(() => () => running.current?.abort(), []);
   const start = async (format: string) => {
     running.current = new AbortController();
-    setWarnings(undefined);
-    const exported = await load(new Reader(snapshot, running.current.signal), format);
-    save(exported.file, `${name}-t${snapshot.t}.${format}`);
-    if (exported.warnings?.length) setWarnings(exported.warnings);
-    else onClose();
+    save(await load(new Reader(snapshot, running.current.signal), format), `${name}-t${snapshot.t}.${format}`);
+    onClose();
   };
   return (
     <Dialog title="Download all rows" onClose={onClose}>
@@ -59,8 +48,6 @@ function DownloadDialog({ snapshot, name, formats, load, onClose }: Props & { on
           ))}
         </div>
         {action.isBusy && <Notice>Downloading. Close this dialog to cancel.</Notice>}
-        {warnings && <Notice>The file is saved, but its rows have warnings.</Notice>}
-        <Warnings warnings={warnings} />
         {action.error && <Failure error={action.error} />}
       </div>
     </Dialog>

@@ -1,6 +1,6 @@
 // What a part of a screen shows instead of its data: loading, empty or failed.
 import { type ReactNode, use } from "react";
-import { type Place, Problem } from "../api/http.ts";
+import { Problem } from "../api/http.ts";
 import { Reader } from "../api/reader.ts";
 import { useSession } from "../api/session.ts";
 import { sentence } from "../model/format.ts";
@@ -71,12 +71,10 @@ export function Notice({ kind = "info", children }: { kind?: "info" | "warning" 
   );
 }
 
-export const describePlace = (place?: Place | null): string | undefined =>
-  place?.line ? `${place.field}, line ${place.line}, column ${place.column}` : undefined;
-
 export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void }) {
   const problem = error instanceof Problem ? error : undefined;
   const { code, hint, place, request_id } = problem?.body ?? {};
+  const position = place?.line && `${place.field}, line ${place.line}, column ${place.column}`;
   const named = useNames(problem ? `${error.message} ${hint ?? ""}` : "");
   const parts = code === "REVERT_CONFLICT" ? error.message.split(CONFLICT_SEPARATOR) : [error.message];
   const [headline, ...conflicts] = parts.map(named);
@@ -93,7 +91,7 @@ export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void
           </ul>
         )}
         {hint && <p>{sentence(named(hint))}</p>}
-        <small>{[code, describePlace(place), request_id && `request ${request_id}`].filter(Boolean).join(" · ")}</small>
+        <small>{[code, position, request_id && `request ${request_id}`].filter(Boolean).join(" · ")}</small>
       </div>
       {onRetry && problem?.status !== 400 && <Button onClick={onRetry}>Retry</Button>}
     </div>

@@ -12,7 +12,6 @@ import { Transaction } from "@codemirror/state";
 import { drawSelection, EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { useEffect, useEffectEvent, useRef } from "react";
 import { Problem } from "../api/http.ts";
-import type { Warning } from "../api/types.ts";
 import { offsetOfByte } from "../model/edn.ts";
 import { useDatabase } from "../state/database.ts";
 import { completions } from "./completions.ts";
@@ -21,7 +20,7 @@ import { language } from "./language.ts";
 import { theme } from "./theme.ts";
 
 export default function CodeMirror(props: EditorProps) {
-  const { label, text, placeholder: hint = "", failure, warned, onChange, onSubmit } = props;
+  const { label, text, placeholder: hint = "", failure, onChange, onSubmit } = props;
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(undefined);
   const { schema } = useDatabase();
@@ -69,11 +68,10 @@ export default function CodeMirror(props: EditorProps) {
   }, [text]);
 
   const error = failure?.text === text ? failure.error : undefined;
-  const warnings = warned?.text === text ? warned.warnings : undefined;
   useEffect(() => {
     const editor = view.current;
-    editor?.dispatch(setDiagnostics(editor.state, diagnostics(editor.state.doc.toString(), error, warnings)));
-  }, [error, warnings]);
+    editor?.dispatch(setDiagnostics(editor.state, diagnostics(editor.state.doc.toString(), error)));
+  }, [error]);
 
   return <div ref={host} />;
 }
@@ -82,13 +80,10 @@ export default function CodeMirror(props: EditorProps) {
 const acceptBestCompletion = (editor: EditorView): boolean =>
   acceptCompletion(editor) || (moveCompletionSelection(true)(editor) && acceptCompletion(editor));
 
-function diagnostics(text: string, error: Error | undefined, warnings: Warning[] = []): Diagnostic[] {
-  if (error instanceof Problem) return underline(text, "error", { ...error.body, message: error.body.detail });
-  return warnings.flatMap((warning) => underline(text, "warning", warning));
-}
-
-function underline(text: string, severity: Diagnostic["severity"], { place, message, hint }: Warning): Diagnostic[] {
+function diagnostics(text: string, error: Error | undefined): Diagnostic[] {
+  if (!(error instanceof Problem)) return [];
+  const { place, detail, hint } = error.body;
   if (place?.start_byte === undefined || !["query", "data"].includes(place.field)) return [];
   const [from, to] = [offsetOfByte(text, place.start_byte), offsetOfByte(text, place.end_byte ?? place.start_byte)];
-  return [{ from, to, severity, message: hint ? `${message}\n${hint}` : message }];
+  return [{ from, to, severity: "error", message: hint ? `${detail}\n${hint}` : detail }];
 }

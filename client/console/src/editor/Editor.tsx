@@ -1,5 +1,4 @@
 import { lazy } from "react";
-import type { Warning } from "../api/types.ts";
 import { Boundary } from "../components/Boundary.tsx";
 
 export interface EditorProps {
@@ -9,8 +8,6 @@ export interface EditorProps {
   placeholder?: string;
   /** An error is underlined while the text is still the one that caused it. */
   failure?: { text: string; error: Error };
-  /** Warnings are underlined in the same way. */
-  warned?: { text: string; warnings: Warning[] };
   onChange: (text: string) => void;
   onSubmit?: () => void;
 }

@@ -13,12 +13,11 @@ export const theme = EditorView.theme({
     background: "var(--selection)",
   },
   "&.cm-focused .cm-matchingBracket": { background: "var(--selection)" },
-  ".cm-lintRange-error, .cm-lintRange-warning": {
+  ".cm-lintRange-error": {
     backgroundImage: "none",
     textDecoration: "underline wavy var(--red)",
     textUnderlineOffset: "4px",
   },
-  ".cm-lintRange.cm-lintRange-warning": { textDecorationColor: "var(--amber)" },
   ".cm-diagnostic": { whiteSpace: "pre-wrap" },
   ".cm-tooltip": {
     background: "var(--surface)",

@@ -91,9 +91,7 @@ function Actions({ view }: { view: TableView }) {
 
 function TableExport({ view }: { view: TableView }) {
   const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
-  const load = async (reader: Reader) => ({
-    file: await downloadTable(reader, schema, await withRelations(reader, view)),
-  });
+  const load = async (reader: Reader) => downloadTable(reader, schema, await withRelations(reader, view));
   return (
     <>
       <Download snapshot={snapshot} name={`${snapshot.name}-${view.namespace}`} formats={["CSV"]} load={load} />

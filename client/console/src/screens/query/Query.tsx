@@ -25,7 +25,6 @@ export function Query() {
   const [inputs, setInputs] = useInputs(snapshot.name, spec?.inputs);
   const [runs, setRuns] = useState(0);
   const [failure, setFailure] = useState<EditorProps["failure"]>();
-  const [warned, setWarned] = useState<EditorProps["warned"]>();
   const names = outline(text).inputs;
   const values = names.map((_, at) => inputs[at] ?? "");
   const edited: Parameters = { q: text, in: values, history: route.get("history") };
@@ -47,7 +46,6 @@ export function Query() {
           placeholder="[:find ?e ?name :where [?e :db/ident ?name]]"
           text={text}
           failure={failure}
-          warned={warned}
           onChange={setText}
           onSubmit={run}
         />
@@ -74,7 +72,7 @@ export function Query() {
         </div>
       </Card>
       {spec ? (
-        <Output runs={runs} spec={spec} isEdited={isEdited} onError={onError} onWarnings={setWarned} />
+        <Output runs={runs} spec={spec} isEdited={isEdited} onError={onError} />
       ) : (
         <Card title="Start from an example">
           <ExampleList />

@@ -1,11 +1,9 @@
-import { useEffect, useState } from "react";
+import { useState } from "react";
 import { isCancelledByCaller } from "../../api/http.ts";
 import { Reader, type Snapshot } from "../../api/reader.ts";
-import type { Warning } from "../../api/types.ts";
 import { Async, Empty } from "../../components/States.tsx";
 import { Pager, rangeText, Table } from "../../components/Table.tsx";
 import { LabelsContext, ValueView } from "../../components/Value.tsx";
-import { Warnings } from "../../components/Warnings.tsx";
 import { formatMicroseconds, plural } from "../../model/format.ts";
 import { isNumeric, type Value } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
@@ -22,8 +20,6 @@ export interface ResultsProps {
   isEdited: boolean;
   isChart: boolean;
   onError: (error?: Error) => void;
-  /** It must be stable across renders. */
-  onWarnings: (found?: { text: string; warnings: Warning[] }) => void;
 }
 
 /** Where a later page starts. Its token is valid only for the database value of the first page. */
@@ -34,7 +30,7 @@ interface Position {
 }
 
 /** Holds one page at a time, so a result of any size needs the same memory. */
-export function Results({ spec, isEdited, isChart, onError, onWarnings }: ResultsProps) {
+export function Results({ spec, isEdited, isChart, onError }: ResultsProps) {
   const { snapshot, schema } = useDatabase();
   const time = snapshot.isLive || snapshot.t;
   const [visited, setVisited] = useState<{ time: typeof time; positions: Position[] }>({ time, positions: [] });
@@ -50,18 +46,12 @@ export function Results({ spec, isEdited, isChart, onError, onWarnings }: Result
   const loaded = useQueryLoad(`${cancellation} ${position?.resume}`, isWatched, read, onError);
   // A query that is cancelled from the activity screen must not start again with the next transaction.
   if (!cancellation && isCancelledByCaller(loaded.error)) setCancellation(loaded.error.message);
-  const warnings = loaded.data?.warnings;
-  useEffect(() => {
-    onWarnings(warnings && { text: spec.text, warnings });
-    return () => onWarnings(undefined);
-  }, [onWarnings, spec.text, warnings]);
   const show = (page: ResultPage & { offset: number }) => {
     const { offset, rows, next: resume } = page;
     const visit = (positions: Position[]) => () => loaded.isLoading || setVisited({ time, positions });
     return (
       <LabelsContext value={page.labels}>
         {!isEdited && <Export spec={spec} snapshot={page.snapshot} found={page.found} />}
-        <Warnings warnings={page.warnings} />
         {rows.length === 0 ? (
           <Empty icon="search" title="The query has no results" />
         ) : isChart ? (

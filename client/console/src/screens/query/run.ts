@@ -2,7 +2,7 @@
 import { apiUrl } from "../../api/http.ts";
 import { databasePath, type Reader, type Snapshot } from "../../api/reader.ts";
 import { session } from "../../api/session.ts";
-import type { Column, Page, Warning } from "../../api/types.ts";
+import type { Column, Page } from "../../api/types.ts";
 import { readLines, writeCsv } from "../../model/csv.ts";
 import { isSingleForm, type Outline, outline, withoutComments } from "../../model/edn.ts";
 import { shellWord } from "../../model/format.ts";
@@ -12,8 +12,6 @@ import { field, idOf, isObject, tagged, toEdn, type Value } from "../../model/va
 
 export const PAGE_ROWS = 100;
 const MAX_SPREAD_COLUMNS = 40;
-/** The warnings of a result are within this many bytes of its end. */
-const WARNINGS_BYTES = 256 << 10;
 
 export interface QuerySpec {
   text: string;
@@ -28,7 +26,6 @@ export interface ResultPage {
   columns: Column[];
   rows: Value[][];
   labels: Labels;
-  warnings: Warning[];
   next?: string;
   snapshot: Snapshot;
   milliseconds: number;
@@ -65,7 +62,6 @@ export async function loadPage(reader: Reader, schema: Schema, spec: QuerySpec, 
     columns,
     rows,
     labels,
-    warnings: page.warning_details ?? (page.warnings ?? []).map((message) => ({ code: "INCOMPARABLE_TYPES", message })),
     next: page.next ?? undefined,
     snapshot: reader.snapshot,
     milliseconds,
@@ -112,28 +108,8 @@ const spreadRow = (row: Value[], keysOf: (string[] | undefined)[]): Value[] =>
 
 const isPull = ({ name }: Column): boolean => name.startsWith("(pull ");
 
-/**
- * The whole result. Only a pull can have warnings that its first page does not show. They are read from the result in
- * JSON, because CSV and NDJSON report only those of their first rows.
- */
-export async function download(reader: Reader, spec: QuerySpec, found: Column[], format: string) {
-  const [file, body] = [await loadFile(reader, spec, found, format), bodyOf(spec)];
-  if (!/\bpull\b/.test(body)) return { file };
-  return { file, warnings: await warningsOf(format === "json" ? file : await reader.download(body, "json")) };
-}
-
-async function warningsOf(json: Blob): Promise<Warning[] | undefined> {
-  const end = await json.slice(-WARNINGS_BYTES).text();
-  const at = end.lastIndexOf('"warning_details":');
-  try {
-    return at < 0 ? undefined : (JSON.parse(`{${end.slice(at)}`) as Page<never>).warning_details;
-  } catch {
-    return undefined; // It was a key of a row.
-  }
-}
-
-/** In CSV, each attribute of a pulled entity has a column of its own. */
-async function loadFile(reader: Reader, spec: QuerySpec, found: Column[], format: string): Promise<Blob> {
+/** The whole result. In CSV, each attribute of a pulled entity has a column of its own. */
+export async function download(reader: Reader, spec: QuerySpec, found: Column[], format: string): Promise<Blob> {
   if (format !== "csv" || !found.some(isPull)) return reader.download(bodyOf(spec), format);
   const ndjson = await reader.download(bodyOf(spec, ":typed true"), "ndjson");
   const { shape } = outline(spec.text);

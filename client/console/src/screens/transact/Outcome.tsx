@@ -4,7 +4,6 @@ import { ChangeTable } from "../../components/Changes.tsx";
 import { Card } from "../../components/Page.tsx";
 import { Async, Empty, Notice } from "../../components/States.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
-import { Warnings } from "../../components/Warnings.tsx";
 import type { Change } from "../../model/changes.ts";
 import { plural, sentence } from "../../model/format.ts";
 import { namespaceOf } from "../../model/schema.ts";
@@ -31,10 +30,9 @@ export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> })
   );
 }
 
-function Changes({ changes, labels, excises, deleted, warnings, obstacle, omissions }: Preview) {
+function Changes({ changes, labels, excises, deleted, obstacle, omissions }: Preview) {
   return (
     <LabelsContext value={labels}>
-      <Warnings warnings={warnings} />
       {obstacle && <Notice kind="warning">This cannot be committed: {obstacle}.</Notice>}
       {omissions.slice(0, MAX_OMISSIONS).map((omission, at) => (
         <Notice key={at} kind="warning">
@@ -80,7 +78,6 @@ export function Committed({ report, hasDraft }: { report: Report; hasDraft: bool
           ? `It had already been committed as transaction ${t}, and was not applied again.`
           : `Committed as transaction ${t}.`}
       </Notice>
-      <Warnings warnings={report.warning_details} />
       {t <= snapshot.t && <TransactionDetails key={t} t={t} />}
     </>
   );

@@ -52,7 +52,6 @@ export function Transact() {
           placeholder='[{:note/text "hello"}]'
           text={text}
           failure={preview.error && { text: settled, error: preview.error }}
-          warned={preview.data}
           onChange={(text) => (setText(text), commit.forgetReport())}
           onSubmit={submit}
         />

@@ -1,7 +1,7 @@
 // What a transaction would change. The preview is the read of a serializable transaction, which Commit completes.
 import { Problem, request } from "../../api/http.ts";
 import { pathOf, Reader, type Snapshot } from "../../api/reader.ts";
-import type { Report, Warning } from "../../api/types.ts";
+import type { Report } from "../../api/types.ts";
 import { type Change, type Datom, datomOf, entitiesOf, netChanges } from "../../model/changes.ts";
 import { labelOf, labelAttributes, type Labels, loadLabels } from "../../model/labels.ts";
 import { withNames } from "../../model/mentions.ts";
@@ -25,7 +25,6 @@ export interface Preview {
   obstacle?: string;
   /** The parts of it that have no effect. */
   omissions: string[];
-  warnings: Warning[];
 }
 
 export async function loadPreview(
@@ -64,7 +63,6 @@ export async function loadPreview(
     deleted,
     obstacle: obstacle && withNames(obstacle, existing),
     omissions: omissions.map((omission) => withNames(omission, existing)),
-    warnings: report.warning_details ?? [],
   };
 }
 
