@@ -16,7 +16,10 @@ export function TimeControl() {
   const { snapshot, latest, keepsHistory } = useDatabase();
   const [isChoosing, setChoosing] = useState(false);
   const [dragged, setDragged] = useState<number>();
-  const transaction = useRead("", async (reader) => (await loadTransactions(reader, [reader.snapshot.t]))[0]).data;
+  const transaction = useRead(
+    "",
+    async (reader, schema) => (await loadTransactions(reader, schema, [reader.snapshot.t]))[0],
+  ).data;
   const t = dragged ?? snapshot.t;
   const step = (by: number) => keepsHistory && t + by >= 0 && t + by <= latest.t && moveTo(t + by);
   useStepKeys(step);

@@ -1,6 +1,7 @@
 // When transactions were committed, by whom, and their other annotations.
 import { Reader, type Snapshot } from "../api/reader.ts";
 import type { LogEntry, Page } from "../api/types.ts";
+import type { Schema } from "./schema.ts";
 import { parsePeriod } from "./time.ts";
 import { field, isObject, plain, transactionId, type Value } from "./value.ts";
 
@@ -13,11 +14,15 @@ export interface Transaction {
 }
 
 const BUILT_IN = ["db/id", "db/txInstant", "annals/principal", "annals.tx/id"];
+const MAX_ANNOTATION_VALUES = 1000;
 /** RFC 3339 has no later time. */
 const MAX_INSTANT_MS = Date.parse("9999-12-31T23:59:59.999Z");
 
-export async function loadTransactions(reader: Reader, ts: number[]): Promise<Transaction[]> {
-  const entities = await reader.pull("[*]", ts.map(transactionId));
+export async function loadTransactions(reader: Reader, schema: Schema, ts: number[]): Promise<Transaction[]> {
+  const limited = schema.attributes
+    .filter(({ isMany }) => isMany)
+    .map(({ ident }) => `(:${ident} :limit ${MAX_ANNOTATION_VALUES})`);
+  const entities = await reader.pull(`[* ${limited.join(" ")}]`, ts.map(transactionId));
   return ts.map((t, at) => {
     const entity = entities[at];
     const text = (name: string) => (field(entity, name) === null ? undefined : plain(field(entity, name)));

@@ -34,7 +34,7 @@ export function RowCount({ view }: { view: TableView }) {
 
 function ExactCount({ query, snapshot }: { query: string; snapshot: Snapshot }) {
   const { data, error, isLoading } = useLoad(String(snapshot.t), (signal) =>
-    count(new Reader(snapshot, signal), query),
+    new Reader(snapshot, signal).query<number>(query),
   );
   if (error) return `an unknown number: ${error.message}`;
   return isLoading || data === undefined ? "…" : formatCount(data);
@@ -44,8 +44,6 @@ async function countUpToLimit(reader: Reader, view: TableView): Promise<number> 
   // One attribute usually suffices to show that a table is large.
   const probe = countQuery(view, MAX_COUNTED_ROWS + 1, view.attributes.slice(0, 1));
   const whole = countQuery(view, MAX_COUNTED_ROWS + 1);
-  const atLeast = await count(reader, probe);
-  return atLeast > MAX_COUNTED_ROWS || probe === whole ? atLeast : count(reader, whole);
+  const atLeast = await reader.query<number>(probe);
+  return atLeast > MAX_COUNTED_ROWS || probe === whole ? atLeast : reader.query<number>(whole);
 }
-
-const count = async (reader: Reader, query: string) => (await reader.query<number | null>(query)) ?? 0;

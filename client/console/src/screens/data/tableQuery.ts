@@ -69,7 +69,7 @@ export async function withRelations(reader: Reader, view: TableView): Promise<Ta
 
 /** Returns one row more than a page, to show whether another follows. */
 export function pageQuery(view: TableView): string {
-  const pattern = [":db/id", ...view.columns.map((attribute) => pulled(attribute, MAX_VALUES, "[:db/id]"))];
+  const pattern = [":db/id", ...view.columns.map((attribute) => pulled(attribute, "[:db/id]", MAX_VALUES))];
   const where = view.sort ? allRows(view) : firstRows(view, view.offset + PAGE_ROWS + 1, view.attributes);
   return query(view, pattern, where, `:offset ${view.offset} :limit ${PAGE_ROWS + 1}`);
 }
@@ -78,15 +78,15 @@ export function pageQuery(view: TableView): string {
 export function wholeQuery(view: TableView, target?: string): string {
   // Without a pattern of its own, a component would be pulled whole.
   const targetOf = ({ isComponent }: Attribute) => target ?? (isComponent ? "[:db/id]" : undefined);
-  const pattern = view.attributes.map((attribute) => pulled(attribute, "nil", targetOf(attribute)));
+  const pattern = view.attributes.map((attribute) => pulled(attribute, targetOf(attribute)));
   return query(view, pattern, allRows(view), "");
 }
 
 /** With a `limit`, this counts exactly only up to it. An unfiltered table has the entities of `attributes`. */
 export function countQuery(view: TableView, limit?: number, attributes = view.attributes): string {
-  if (limit === undefined) return `[:find (count ?e) . :where ${allRows(view).join(" ")}]`;
+  if (limit === undefined) return `[:find (count-distinct ?e) . :where ${allRows(view).join(" ")}]`;
   const rows = `[:find [?e ...] :where ${firstRows(view, limit, attributes).join(" ")} :order-by ?e :limit ${limit}]`;
-  return `[:find (count ?e) . :where [(q ${rows} $) [?e ...]]]`;
+  return `[:find (count-distinct ?e) . :where [(q ${rows} $) [?e ...]]]`;
 }
 
 function allRows(view: TableView): string[] {
@@ -104,8 +104,8 @@ function firstRows(view: TableView, count: number, attributes: Attribute[]): str
   return [`[(ground [${idents(attributes)}]) [?a ...]]`, `[(q ${first} $ ?a) [?e ...]]`];
 }
 
-function pulled({ ident, isMany, type }: Attribute, limit: number | "nil", target: string | undefined): string {
-  const limited = isMany ? `(:${ident} :limit ${limit})` : `:${ident}`;
+function pulled({ ident, isMany, type }: Attribute, target: string | undefined, limit?: number): string {
+  const limited = isMany && limit ? `(:${ident} :limit ${limit})` : `:${ident}`;
   return type === "ref" && target ? `{${limited} ${target}}` : limited;
 }
 

@@ -100,7 +100,7 @@ export async function loadTimeline(reader: Reader, schema: Schema, e: Id, until:
   });
   const ts = shown.map(([t]) => t);
   const [transactions, labels] = await Promise.all([
-    loadTransactions(reader, ts),
+    loadTransactions(reader, schema, ts),
     loadLabels(reader, schema, entitiesOf(changes.flat(), schema)),
   ]);
   const isIncomplete = isDivided && all.length === 1;

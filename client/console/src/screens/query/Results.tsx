@@ -5,6 +5,7 @@ import { Async, Empty } from "../../components/States.tsx";
 import { Pager, rangeText, Table } from "../../components/Table.tsx";
 import { LabelsContext, ValueView } from "../../components/Value.tsx";
 import { formatMicroseconds, plural } from "../../model/format.ts";
+import type { Schema } from "../../model/schema.ts";
 import { isNumeric, type Value } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
@@ -27,6 +28,8 @@ interface Position {
   offset: number;
   resume: string;
   snapshot: Snapshot;
+  /** That value lacks the attributes of a later schema, so they cannot be pulled. */
+  schema: Schema;
 }
 
 /** Holds one page at a time, so a result of any size needs the same memory. */
@@ -41,7 +44,10 @@ export function Results({ spec, isEdited, isChart, onError }: ResultsProps) {
   const read = async (reader: Reader) => {
     if (cancellation) return undefined;
     const source = position ? new Reader(position.snapshot, reader.signal) : reader;
-    return { ...(await loadPage(source, schema, spec, position?.resume)), offset: position?.offset ?? 0 };
+    return {
+      ...(await loadPage(source, position?.schema ?? schema, spec, position?.resume)),
+      offset: position?.offset ?? 0,
+    };
   };
   const loaded = useQueryLoad(`${cancellation} ${position?.resume}`, isWatched, read, onError);
   // A query that is cancelled from the activity screen must not start again with the next transaction.
@@ -63,7 +69,10 @@ export function Results({ spec, isEdited, isChart, onError }: ResultsProps) {
           onPrevious={position && visit(positions.slice(0, -1))}
           onNext={
             resume
-              ? visit([...positions, { offset: offset + rows.length, resume, snapshot: page.snapshot }])
+              ? visit([
+                  ...positions,
+                  { offset: offset + rows.length, resume, snapshot: page.snapshot, schema: page.schema },
+                ])
               : undefined
           }
         >

@@ -28,6 +28,7 @@ export interface ResultPage {
   labels: Labels;
   next?: string;
   snapshot: Snapshot;
+  schema: Schema;
   milliseconds: number;
 }
 
@@ -64,6 +65,7 @@ export async function loadPage(reader: Reader, schema: Schema, spec: QuerySpec, 
     labels,
     next: page.next ?? undefined,
     snapshot: reader.snapshot,
+    schema,
     milliseconds,
   };
 }

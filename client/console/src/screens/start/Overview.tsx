@@ -81,7 +81,7 @@ function Tables() {
 function RecentTransactions() {
   const route = useRoute();
   const none = useHasPolicy() ? "No visible annotations" : "No annotations";
-  const loaded = useRead("", (reader) => loadTransactions(reader, countDown(reader.snapshot.t, 6)));
+  const loaded = useRead("", (reader, schema) => loadTransactions(reader, schema, countDown(reader.snapshot.t, 6)));
   return (
     <Card title="Recent transactions" actions={<a href={route.to("transactions")}>All transactions</a>}>
       <Async loaded={loaded}>

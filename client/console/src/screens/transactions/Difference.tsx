@@ -22,7 +22,7 @@ export function TransactionDetails({ t }: { t: number }) {
   // The newest transaction is a moving target, which is refreshed instead of loaded again.
   const loaded = useRead(route.get("tx") ?? "newest", async (reader, schema) => {
     const [[transaction], difference] = await Promise.all([
-      loadTransactions(reader, [t]),
+      loadTransactions(reader, schema, [t]),
       loadDifference(reader, schema, t - 1, t),
     ]);
     return { transaction, difference };

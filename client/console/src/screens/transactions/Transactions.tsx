@@ -42,8 +42,8 @@ function Log({ isSelected }: { isSelected: (t: number) => boolean }) {
   const until =
     route.count("until") ?? (linked !== undefined && linked <= snapshot.t - PAGE_SIZE ? linked + 2 : Infinity);
   const newest = Math.min(until, snapshot.t);
-  const loaded = useRead(String(until), (reader) =>
-    loadTransactions(reader, countDown(Math.min(until, reader.snapshot.t), PAGE_SIZE)),
+  const loaded = useRead(String(until), (reader, schema) =>
+    loadTransactions(reader, schema, countDown(Math.min(until, reader.snapshot.t), PAGE_SIZE)),
   );
   const pageAt = (t: number) => () =>
     navigate(route.with({ until: t, ...(t >= snapshot.t && { until: undefined, tx: undefined }) }));
