@@ -165,6 +165,22 @@ test("a transaction in flight is not retried with the credential of the next use
   assert.deepEqual([retry.status(), (await server.api("databases/flight")).t], [401, 1]);
 });
 
+test("a form whose preview is still loading does not open it for the next user", async () => {
+  await server.create("slow", NOTES);
+  const page = await openAs("ann");
+  await visit(page, "data", { db: "slow" });
+  await button(page, "Add row").click();
+  await input(page, "text").fill("secret");
+  const held = new Promise((resolve) => page.route("**/speculate?*", resolve, { times: 1 }));
+  await button(page, "Preview").click();
+  const route = await held;
+  const response = await route.fetch();
+  provider.rotate();
+  await signInAs(page, "bob");
+  await route.fulfill({ response });
+  await assert.rejects(page.waitForURL(/secret/, { timeout: 2000 }), { name: "TimeoutError" });
+});
+
 test("with full storage, input lasts until a reload, and the console claims to have saved nothing", async () => {
   const db = "full";
   await server.create(db, NOTES);

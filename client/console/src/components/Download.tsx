@@ -1,4 +1,4 @@
-import { useEffect, useRef, useState } from "react";
+import { useState } from "react";
 import { Reader, type Snapshot } from "../api/reader.ts";
 import { useAction } from "../state/load.ts";
 import { Button } from "./Button.tsx";
@@ -30,11 +30,8 @@ export function Download(props: Props) {
 
 function DownloadDialog({ snapshot, name, formats, load, onClose }: Props & { onClose: () => void }) {
   const action = useAction();
-  const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
-  const start = async (format: string) => {
-    running.current = new AbortController();
-    save(await load(new Reader(snapshot, running.current.signal), format), `${name}-t${snapshot.t}.${format}`);
+  const start = async (format: string, signal: AbortSignal) => {
+    save(await load(new Reader(snapshot, signal), format), `${name}-t${snapshot.t}.${format}`);
     onClose();
   };
   return (
@@ -42,7 +39,11 @@ function DownloadDialog({ snapshot, name, formats, load, onClose }: Props & { on
       <div className="stack">
         <div className="row">
           {formats.map((format) => (
-            <Button key={format} disabled={action.isBusy} onClick={() => action.run(() => start(format.toLowerCase()))}>
+            <Button
+              key={format}
+              disabled={action.isBusy}
+              onClick={() => action.run((signal) => start(format.toLowerCase(), signal))}
+            >
               {format}
             </Button>
           ))}

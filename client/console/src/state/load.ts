@@ -92,14 +92,27 @@ export function useChange<T>(value: T, onChange: () => void): void {
   onChange();
 }
 
-/** The state of something that the user starts, such as a download. */
-export function useAction(): { run: (action: () => Promise<void>) => void; isBusy: boolean; error?: Error } {
-  const [state, setState] = useState<{ isBusy: boolean; error?: Error }>({ isBusy: false });
-  const run = (action: () => Promise<void>) => {
+interface Action {
+  run: (action: (signal: AbortSignal) => Promise<void>) => void;
+  isBusy: boolean;
+  error?: Error;
+}
+
+/**
+ * The state of something that the user starts, such as a download. Its signal is aborted once the component is no
+ * longer shown, because another principal may then sign in.
+ */
+export function useAction(): Action {
+  const [state, setState] = useState<Omit<Action, "run">>({ isBusy: false });
+  const running = useRef<AbortController>(undefined);
+  useEffect(() => () => running.current?.abort(), []);
+  const run: Action["run"] = (action) => {
+    if (!running.current || running.current.signal.aborted) running.current = new AbortController();
+    const { signal } = running.current;
     setState({ isBusy: true });
-    action().then(
+    action(signal).then(
       () => setState({ isBusy: false }),
-      (error: Error) => setState({ isBusy: false, error }),
+      (error: Error) => setState({ isBusy: false, error: error === signal.reason ? undefined : error }),
     );
   };
   return { run, ...state };

@@ -74,9 +74,9 @@ function FilterForm({ attributes, onAdd, onCancel }: FormProps) {
   const attribute = attributes[at];
   if (!attribute) return null;
   const operator = operatorsOf(attribute).includes(chosen) ? chosen : "=";
-  const submit = async () => {
+  const submit = async (signal: AbortSignal) => {
     if (!takesValue(operator)) return onAdd({ attribute, operator, text: "" });
-    const edn = await resolveEntry(new Reader(snapshot), schema, attribute, entry);
+    const edn = await resolveEntry(new Reader(snapshot, signal), schema, attribute, entry);
     onAdd({ attribute, operator, text: attribute.type === "ref" ? edn : entry.text });
   };
   return (

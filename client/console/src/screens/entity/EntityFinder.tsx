@@ -12,10 +12,10 @@ import { navigate, useRoute } from "../../state/route.ts";
 
 export function EntityFinder() {
   const [route, { snapshot }, action] = [useRoute(), useDatabase(), useAction()];
-  const find = async (text: string) =>
-    navigate(route.to("entity", { e: await findEntity(new Reader(snapshot), text.trim()) }));
+  const find = async (text: string, signal: AbortSignal) =>
+    navigate(route.to("entity", { e: await findEntity(new Reader(snapshot, signal), text.trim()) }));
   return (
-    <Form className="row" onSubmit={(field) => action.run(() => find(field("entity")))}>
+    <Form className="row" onSubmit={(field) => action.run((signal) => find(field("entity"), signal))}>
       <span className="invalid" role="status">
         {action.error && sentence(action.error.message)}
       </span>

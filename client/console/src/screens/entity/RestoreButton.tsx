@@ -1,3 +1,4 @@
+import { Reader } from "../../api/reader.ts";
 import { Button } from "../../components/Button.tsx";
 import { Failure } from "../../components/States.tsx";
 import type { Attribute } from "../../model/schema.ts";
@@ -9,8 +10,10 @@ import { restoration } from "./edits.ts";
 
 export function RestoreButton({ e, attribute, value }: { e: Id; attribute: Attribute; value: Value }) {
   const [route, { latest }, action] = [useRoute(), useDatabase(), useAction()];
-  const restore = async () =>
-    navigate(route.to("transact", { t: undefined, data: await restoration(latest, e, attribute, value) }));
+  const restore = async (signal: AbortSignal) => {
+    const data = await restoration(new Reader(latest, signal), e, attribute, value);
+    navigate(route.to("transact", { t: undefined, data }));
+  };
   return (
     <>
       <Button

@@ -27,15 +27,16 @@ export function RowDialog({ form, setForm, recordPreview, currentField }: Props)
   const [route, { latest, schema }, action] = [useRoute(), useDatabase(), useAction()];
   const [errors, setErrors] = useState<FieldErrors>(new Map());
   const hasChanges = form.fields.some(isChanged);
-  const submit = async () => {
+  const submit = async (signal: AbortSignal) => {
     const { forms, errors } = await transactionOf(form.e, form, {
-      resolve: (attribute, entry) => resolveEntry(new Reader(latest), schema, attribute, entry),
+      resolve: (attribute, entry) => resolveEntry(new Reader(latest, signal), schema, attribute, entry),
       required: (row) => requiredFields(schema, row),
     });
+    signal.throwIfAborted();
     setErrors(errors);
     const invalid = new Set([...errors.keys()].map((path) => `:${path.split(" ").at(-1)}`));
     if (invalid.size > 0) throw new Error(`check ${[...invalid].join(", ")}`);
-    const data = await checkedText(latest, schema, form.e, forms);
+    const data = await checkedText(latest, schema, form.e, forms, signal);
     recordPreview(data);
     navigate(route.to("transact", { data }));
   };
@@ -63,8 +64,14 @@ export function RowDialog({ form, setForm, recordPreview, currentField }: Props)
 }
 
 /** Reports a rejection while the form is still open. Clearing a row deletes it, with the references to it. */
-async function checkedText(latest: Snapshot, schema: Schema, e: Id | undefined, forms: string[]): Promise<string> {
-  const load = (forms: string[]) => loadPreview(latest, schema, transactionText(forms));
+async function checkedText(
+  latest: Snapshot,
+  schema: Schema,
+  e: Id | undefined,
+  forms: string[],
+  signal: AbortSignal,
+): Promise<string> {
+  const load = (forms: string[]) => loadPreview(latest, schema, transactionText(forms), signal);
   const edit = await load(forms);
   const isCleared = e !== undefined && edit?.deleted.has(e);
   const preview = isCleared ? await load([...forms, `[:db/retractEntity ${e}]`]) : edit;

@@ -65,7 +65,7 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
       if (notify.current) remember(undefined);
       notify.current?.(text);
     } catch (error) {
-      const renewed = isConflict(error) && retries > 0 ? await renew?.() : undefined;
+      const renewed = isConflict(error) && retries > 0 && notify.current ? await renew?.() : undefined;
       if (renewed && notify.current) return send({ text, transaction: renewed }, renew, retries - 1);
       if (notify.current && !isUnknownOutcome(error)) remember(undefined);
       setState({ isBusy: false, failure: { text, error: error as Error } });
