@@ -181,6 +181,28 @@ test("a form whose preview is still loading does not open it for the next user",
   await assert.rejects(page.waitForURL(/secret/, { timeout: 2000 }), { name: "TimeoutError" });
 });
 
+test("saved queries belong to their principal, who also keeps those of 0.3.0", async () => {
+  const db = "library";
+  await server.create(db, NOTES);
+  const page = await openAs("ann");
+  await page.evaluate(() => localStorage.setItem("annals.queries.library", '[["older", {"q": "[]"}]]'));
+  const openSaved = async () => {
+    await visit(page, "query", { db, q: '[:find ?e :where [?e :note/text "secret"]]' });
+    await button(page, "Saved queries").click();
+    await button(page, "Save").waitFor();
+  };
+  const saved = () => page.getByRole("dialog").getByRole("link").allTextContents();
+  await openSaved();
+  await page.getByLabel("Name", { exact: true }).fill("mine");
+  await button(page, "Save").click();
+  await eventually(saved, ["mine", "older"]);
+  await button(page, "Close").click();
+  provider.rotate();
+  await signInAs(page, "bob");
+  await openSaved();
+  assert.deepEqual(await saved(), []);
+});
+
 test("with full storage, input lasts until a reload, and the console claims to have saved nothing", async () => {
   const db = "full";
   await server.create(db, NOTES);

@@ -1,11 +1,11 @@
-// Examples, and the queries that were saved in this browser. Results are never stored.
+// Examples, and the queries that the principal has saved in this browser. Results are never stored.
 import { useState } from "react";
 import { stored, tryStore } from "../../api/storage.ts";
 import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
 import { Form } from "../../components/Form.tsx";
 import { Failure, Notice } from "../../components/States.tsx";
-import { useDatabase } from "../../state/database.ts";
+import { useCaller, useDatabase } from "../../state/database.ts";
 import { type Parameters, useRoute } from "../../state/route.ts";
 import { ExampleList } from "../start/Overview.tsx";
 
@@ -32,14 +32,24 @@ export function QueryLibrary({ edited }: { edited: Parameters }) {
 
 function SavedDialog({ edited, onClose }: { edited: Parameters; onClose: () => void }) {
   const route = useRoute();
-  const key = `queries.${useDatabase().snapshot.name}`;
-  const read = () => JSON.parse(stored("localStorage", key) ?? "[]") as Saved;
+  const { name: database } = useDatabase().snapshot;
+  const key = JSON.stringify(["queries", useCaller().principal, database]);
+  // Queries that 0.3.0 saved have no owner. They go to the first principal who changes the list.
+  const unowned = `queries.${database}`;
+  const read = () => JSON.parse(stored("localStorage", key) ?? stored("localStorage", unowned) ?? "[]") as Saved;
   const [saved, setSaved] = useState(read);
   const [isFull, setFull] = useState(false);
   const [takenName, setTakenName] = useState<string>();
   // Another tab may have saved a query since this list was read.
   const change = (name: string, added: Saved) => {
-    setFull(!tryStore("localStorage", key, JSON.stringify([...added, ...read().filter(([other]) => other !== name)])));
+    const isNew = stored("localStorage", key) === undefined;
+    const isStored = tryStore(
+      "localStorage",
+      key,
+      JSON.stringify([...added, ...read().filter(([other]) => other !== name)]),
+    );
+    if (isStored && isNew) tryStore("localStorage", unowned, undefined);
+    setFull(!isStored);
     setSaved(read());
     setTakenName(undefined);
   };
