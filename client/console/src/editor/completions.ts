@@ -6,6 +6,8 @@ import type { Schema } from "../model/schema.ts";
 import { SECTIONS } from "./language.ts";
 
 const WORD = /[^\s,;"()[\]{}]*/;
+/** The list of the shell has only those that can be called outside a window. */
+const WINDOW_FUNCTIONS = ["row-number", "rank", "dense-rank", "ntile", "first-value", "last-value", "lag", "lead"];
 const OPERATIONS = [":db/id", ":db/add", ":db/retract", ":db/retractEntity", ":db/cas", ":db/patch", ":db/revert"];
 
 export function completions(context: CompletionContext, schema: Schema): CompletionResult | null {
@@ -19,12 +21,7 @@ export function completions(context: CompletionContext, schema: Schema): Complet
     return result([...new Set(others.match(/\?[^\s,;"()[\]{}]+/g))].map((label) => ({ label })));
   }
   if (text && doc.sliceString(from - 1, from) === "(") {
-    return result(
-      functions
-        .trim()
-        .split("\n")
-        .map((label) => ({ label })),
-    );
+    return result([...functions.trim().split("\n"), ...WINDOW_FUNCTIONS].map((label) => ({ label })));
   }
   if (!text.startsWith(":") && !context.explicit) return null;
   const attributes = [...schema.byIdent.values()].map(({ ident, type, doc, namespace }) => ({
