@@ -95,8 +95,8 @@ class LocalReplica extends LocalView implements Replica {
 
   resolve(rejection: Rejection, data: TxData = [], options: ResolveOptions = {}): Transaction {
     const { strong, onConflict, checked = true, label } = options;
-    const isInDraft = rejection.draft?.action === "edit" && options.draft !== null;
-    const how = isInDraft ? { draft: rejection.draft.name } : { onConflict, checked };
+    const draft = options.draft === null ? undefined : this.#editedDraft(rejection);
+    const how = draft ? { draft } : { onConflict, checked };
     return this.submit(data, { ...how, strong, label }, rejection);
   }
 
@@ -110,6 +110,12 @@ class LocalReplica extends LocalView implements Replica {
 
   [asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Asks the engine, because a rejection has no `draft` if it was listed while the engine was restarting. */
+  #editedDraft(rejection: Rejection): string | undefined {
+    const value = this.driver.rejections.settledOf(rejection);
+    return value && this.driver.call({ case: "describe", value }).described?.description?.editedDraft;
   }
 
   #report(): Report {
