@@ -108,7 +108,7 @@ fn a_rejected_body_can_be_asserted_again_only_during_the_upgrade() {
     assert_eq!((outdated(&again).len(), result_of(&again, "f/values").as_deref()), (1, Ok("2")));
 
     upgrade.set_cluster_version(6);
-    let error = install(&db, ":f/values", AMBIGUOUS).unwrap_err();
+    let error = install(&db, ":f/values", AMBIGUOUS).map(drop).unwrap_err();
     assert_eq!(error.code(), Code::InvalidFunction);
     assert!(error.hint_text().unwrap().contains("count-distinct"), "{error}");
 }
@@ -116,8 +116,9 @@ fn a_rejected_body_can_be_asserted_again_only_during_the_upgrade() {
 #[test]
 fn a_body_is_checked_against_the_attributes_of_its_own_transaction() {
     let tx = format!("[{} {{:db/ident :f/values :db/fn {AMBIGUOUS}}}]", SCHEMA.trim_matches(['[', ']']));
-    let error =
-        try_apply(&Db::empty(Incarnation(7), Options::default()), &tx, &Datalog::default()).unwrap_err();
+    let error = try_apply(&Db::empty(Incarnation(7), Options::default()), &tx, &Datalog::default())
+        .map(drop)
+        .unwrap_err();
     assert_eq!(error.code(), Code::InvalidFunction, "{error}");
 }
 

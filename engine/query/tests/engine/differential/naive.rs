@@ -355,7 +355,7 @@ impl Naive<'_> {
     fn nested(&self, query: &Edn, args: &[Datum]) -> Result<Datum, Unready> {
         let args = args.iter().cloned().map(Argument::Data);
         let args: Vec<Argument> = std::iter::once(Argument::Db(self.db.clone())).chain(args).collect();
-        let prepared = Prepared::with_dialect(query, &args, self.query.dialect)
+        let prepared = annals_query::Prepared::with_dialect(query, &args, self.query.dialect)
             .expect("nested queries of the test are sound");
         let mut known = Known { datoms: self.datoms.to_vec(), rules: BTreeMap::new() };
         let rows = answer(prepared.checked(), self.db, &mut known, &args).ok_or(Unready::TooMany)?;
