@@ -46,7 +46,7 @@ use crate::run::context::BoundArguments;
 use crate::run::meter::{Meter, Spent, Timer};
 use crate::run::resources::Resources;
 use crate::syntax::ast::{Clause, FindShape, Input, Query, visit_clauses};
-use crate::syntax::check::{CheckedQuery, InputShape, check, check_for_views};
+use crate::syntax::check::{CheckedQuery, InputShape, check, check_for_views, expressions};
 use crate::syntax::parse::sql::read_query;
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};

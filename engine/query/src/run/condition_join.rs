@@ -113,7 +113,13 @@ impl ConditionJoin {
             return Ok((pairs, frame.rows));
         }
         let index = shared.index.get((), || self.index(run, rows).map(Some))?;
-        index.expect("an index is always built").candidates(run.budget, &self.step, frame, MAX_CANDIDATES)
+        index.expect("an index is always built").candidates(
+            run.budget,
+            &self.step,
+            &rows.frame,
+            frame,
+            MAX_CANDIDATES,
+        )
     }
 
     fn index(&self, run: Execution<'_, '_>, rows: &BuildRows) -> Result<ConditionIndex, Error> {
@@ -136,8 +142,13 @@ impl ConditionJoin {
             let (rows, is_last) = self.read(run, &mut build, run.budget.share())?;
             is_complete = is_last;
             if rows.frame.rows > 0 {
-                let (pairs, _) =
-                    self.index(run, &rows)?.candidates(run.budget, &self.step, frame, usize::MAX)?;
+                let (pairs, _) = self.index(run, &rows)?.candidates(
+                    run.budget,
+                    &self.step,
+                    &rows.frame,
+                    frame,
+                    usize::MAX,
+                )?;
                 all.add(run.budget, rows.paired(run, frame, &pairs, &self.step.join.outs, keep)?)?;
                 sources.extend(pairs.left);
             }
@@ -167,8 +178,8 @@ impl BatchOperator for ConditionJoin {
     }
 
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
-        let compared = self.step.conditions.iter().map(|condition| condition.outer);
-        (self.step.join.keys.iter().copied().chain(compared).collect(), self.step.join.outs.clone())
+        // A row whose compared value has failed does not bypass the join, because a later clause may reject all its pairs.
+        (self.step.join.keys.clone(), self.step.join.outs.clone())
     }
 
     fn take_rest(&mut self) -> Option<DataFrame> {

@@ -24,7 +24,7 @@ const LARGE: [&str; 9] = [
     "[:find ?a ?n :where [?l :l/number ?n] [?l :l/amount ?a] :order-by ?a :desc :offset 39000]",
     "[:find ?note (sum ?a) (avg ?a) (max ?a) :with ?l :where [?l :l/note ?note] [?l :l/amount ?a]]",
     "[:find ?a (count ?l) (median ?n) :where [?l :l/amount ?a] [?l :l/number ?n] :order-by (count ?l)]",
-    "[:find (sum ?a) . :where [_ :l/amount ?a]]",
+    "[:find (sum ?a) . :with ?a :where [_ :l/amount ?a]]",
     "[:find (count-distinct ?note) . :where [_ :l/note ?note]]",
     "[:find ?note (distinct ?a) (sample 1 ?a) :where [?l :l/note ?note] [?l :l/amount ?a]]",
     "[:find ?m :where [_ :l/number ?n] [(vector ?n nil) ?v] [(hash-map :v ?v) ?m]]",

@@ -96,7 +96,7 @@ impl Case {
     }
 
     fn departs(&self, db: &Db) -> bool {
-        !self.prepare(db, Dialect::Native).unwrap().checked().departures.is_empty()
+        !self.prepare(db, Dialect::Native).expect("it is valid").checked().departures.is_empty()
     }
 }
 

@@ -76,10 +76,14 @@ fn what_is_equal_stays_so() {
     assert_eq!(count("[:find ?a :in $ ?x :where [?a :p/worth ?y] [(= ?x ?y)]]", "0.0"), 2);
     let sizes = "[:find ?a :in $ ?x :where [?a :p/size ?y] [(= ?x ?y)]]";
     assert_eq!(count(sizes, "7"), count(sizes, "7N"));
-    // What is of another type is equal to none, and refused by nobody.
+    // A value of another type equals none in the compatible dialect, and is rejected in the native one.
+    let nicks = "[:find ?a :in $ ?x :where [?a :p/nick ?y] [(= ?x ?y)]]";
     for other in ["7.0", "\"7\"", ":seven", "[7]"] {
-        assert_eq!(count(sizes, other), 0, "{other}");
-        assert_eq!(count("[:find ?a :in $ ?x :where [?a :p/nick ?y] [(= ?x ?y)]]", other), 0, "{other}");
+        for query in [sizes, nicks] {
+            assert_eq!(crate::compatible::answer(&db, query, other).expect("it runs").len(), 0, "{other}");
+        }
+        let error = crate::support::answer(&db, sizes, other).expect_err("it is not a long");
+        assert_eq!(error.code(), annals_edn::Code::IncomparableTypes, "{other}");
     }
 }
 

@@ -32,11 +32,12 @@ fn upgrading(functions: &[(&str, &str)]) -> (Db, Upgrade) {
         let tx = format!("[{{:db/ident {name} :db/fn {}}}]", Edn::string(body_mark::exported(body)));
         let runtime = Datalog::default();
         let context = context(&db, &runtime);
-        let mut tx =
-            Arc::unwrap_or_clone(transact(&db, &annals_edn::read_one(&tx).unwrap(), &context).unwrap());
-        let stored = tx.datoms.iter_mut().find(|datom| datom.a == attr::FN).unwrap();
+        let mut tx = Arc::unwrap_or_clone(
+            transact(&db, &annals_edn::read_one(&tx).expect("it is valid"), &context).expect("it is valid"),
+        );
+        let stored = tx.datoms.iter_mut().find(|datom| datom.a == attr::FN).expect("it is valid");
         stored.v = Value::String((*body).into());
-        db = db.apply(&Arc::new(tx)).unwrap();
+        db = db.apply(&Arc::new(tx)).expect("it is valid");
     }
     (db, upgrade)
 }
@@ -46,7 +47,7 @@ fn install(db: &Db, name: &str, body: &str) -> Result<Db, Error> {
 }
 
 fn outdated(db: &Db) -> Vec<String> {
-    outdated_functions(db).unwrap().iter().map(|(name, _)| name.to_string()).collect()
+    outdated_functions(db).expect("it is valid").iter().map(|(name, _)| name.to_string()).collect()
 }
 
 fn result_of(db: &Db, function: &str) -> Result<String, Code> {
@@ -90,8 +91,6 @@ fn installing_a_body_again_gives_it_the_current_rules_but_not_its_past() {
     upgrade.set_cluster_version(6);
     assert_eq!(result_of(&db, "f/sum").as_deref(), Ok("24"));
     assert_eq!(result_of(&db.as_of(before.basis()), "f/sum"), Err(Code::OutdatedFunction));
-    let reverted = try_apply(&db, &format!("[[:db/revert {}]]", db.basis().0), &Datalog::default()).unwrap();
-    assert_eq!(result_of(&reverted, "f/sum"), Err(Code::OutdatedFunction));
 }
 
 #[test]

@@ -82,7 +82,10 @@ fn assert_orders(db: &Db, cases: &[(&str, &str, &str, &str)]) {
             result_in(Dialect::Native, db, &query, args).unwrap_or_else(|error| panic!("{query}: {error:?}"));
         assert_eq!(found, *expected, "{query} with {args}");
         if result_in(Dialect::Compatible, db, &query, args).is_ok_and(|former| former != found) {
-            assert!(!prepare(db, &query, args).unwrap().checked().departures.is_empty(), "{query}");
+            assert!(
+                !prepare(db, &query, args).expect("it is valid").checked().departures.is_empty(),
+                "{query}"
+            );
         }
     }
 }
@@ -97,7 +100,10 @@ fn assert_rejected(db: &Db, code: Code, marked: &str, args: &str, hint: &str) {
     if let Some(start) = marked.find('«') {
         assert_eq!(error.span().map(|span| span.start as usize), Some(start), "{marked}: {error:?}");
     }
-    let former =
-        Prepared::with_dialect(&read_one(&query).unwrap(), &arguments(db, args), Dialect::Compatible);
+    let former = Prepared::with_dialect(
+        &read_one(&query).expect("it is valid"),
+        &arguments(db, args),
+        Dialect::Compatible,
+    );
     assert!(former.is_ok(), "{marked}");
 }

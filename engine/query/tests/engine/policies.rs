@@ -335,7 +335,7 @@ fn claims_are_values_identifiers_or_collections_and_fail_closed() {
 fn an_invalid_policy_is_denied_without_its_cause() {
     let db = commit(
         &todos(),
-        r#"[{:db/ident :app/typo? :db/fn {:params [?e ?s] :where [[?e :todo/list :list/typo] [?e :todo/key ?s]]}}]"#,
+        r#"[{:db/ident :app/typo? :db/fn {:params [?e ?s] :where [[?e :todo/typo] [?e :todo/key ?s]]}}]"#,
     );
     let (policies, ana) = (Policies::default(), actor("{:sub \"ana\"}"));
     for (read, cause) in [

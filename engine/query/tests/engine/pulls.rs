@@ -21,7 +21,7 @@ fn long_lists() -> Db {
 }
 
 fn pattern(text: &str) -> Pattern {
-    Pattern::parse(&read_one(text).unwrap()).unwrap()
+    Pattern::parse(&read_one(text).expect("it is valid")).expect("it is valid")
 }
 
 #[test]

@@ -156,7 +156,8 @@ impl Both {
         let (clause, condition) = match random.below(8) {
             0 => (format!("[(< ?{x} {n})]"), format!("{x} < {n}")),
             1 => (format!("[(!= ?{x} ?{y})]"), format!("{x} != {y}")),
-            2 => (format!("[(nil? ?{x})]"), format!("{x} ISNULL")),
+            // The test of a required value for nil is rejected as a mistake.
+            2 if x != "id" => (format!("[(nil? ?{x})]"), format!("{x} ISNULL")),
             3 => (format!("(not [(> ?{x} {n})])"), format!("NOT coalesce({x} > {n}, 0)")),
             4 => (format!("(or [(nil? ?{x})] [(> ?{x} {n})])"), format!("({x} ISNULL OR {x} > {n})")),
             kind => {

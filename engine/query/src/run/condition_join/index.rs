@@ -86,11 +86,12 @@ impl ConditionIndex {
     }
 
     /// Pairs the rows of `frame` with their candidates, until there are `enough` pairs. Also returns the number of rows
-    /// that it has reached.
+    /// that it has reached. `build` has the indexed rows.
     pub(super) fn candidates(
         &self,
         budget: &Budget<'_>,
         step: &ConditionStep,
+        build: &DataFrame,
         frame: &DataFrame,
         enough: usize,
     ) -> Result<(RowPairs, usize), Error> {
@@ -99,11 +100,26 @@ impl ConditionIndex {
         let unordered =
             self.unordered.as_ref().map(|all| (all, all.find(&keys[..step.join.keys.len()], frame.rows)));
         let bounds = compared_codes(step, &self.scales, frame, |condition| condition.outer, &budget.pace())?;
+        let has_failed = |row: usize| step.conditions.iter().any(|it| frame.col(it.outer).failed(row));
+        // A failed value satisfies every condition, so only the keys restrict its candidates.
+        let mut by_keys = None;
+        if !frame.marks.is_empty() && (0..frame.rows).any(has_failed) {
+            let build_keys = key_columns(step, build, |condition| condition.inner)?;
+            let rows = Vec::from_iter(0..build.rows as u32);
+            let all = KeyGroups::new(&build_keys[..step.join.keys.len()], build.rows, &rows, &budget.pace())?;
+            by_keys = Some((all.find(&keys[..step.join.keys.len()], frame.rows), all));
+        }
         let mut pairs = RowPairs::default();
         let mut found = Vec::new();
         for (row, group) in groups.into_iter().enumerate() {
             if pairs.left.len() >= enough {
                 return Ok((pairs, row));
+            }
+            if let Some((groups, all)) = &by_keys
+                && has_failed(row)
+            {
+                pairs.add(budget, row as u32, &all.rows[all.positions(groups[row])])?;
+                continue;
             }
             let positions = self.ordered.positions(group);
             let candidates = match &self.intervals {

@@ -27,13 +27,10 @@ const MAX_SKIPPED_POSITION: usize = 128;
 /// Completes the nested calls of `query`.
 ///
 /// # Errors
-/// `INVALID_CLAUSE` if its dialect has none; `QUERY_TOO_COMPLEX`.
+/// `QUERY_TOO_COMPLEX`.
 pub(super) fn resolve(query: &mut Query, departures: &mut Vec<Departure>) -> Result<(), Error> {
     if !query.vars.iter().any(Var::is_generated) {
         return Ok(());
-    }
-    if query.dialect == Dialect::Compatible {
-        reject(query)?;
     }
     departures.extend(departure(query));
     let destructured = destructured(query);
@@ -46,8 +43,14 @@ pub(super) fn resolve(query: &mut Query, departures: &mut Vec<Departure>) -> Res
     enclosed
 }
 
-/// Rejects nested calls, which Datomic and Datahike do not evaluate.
-fn reject(query: &Query) -> Result<(), Error> {
+/// Rejects nested calls in the compatible dialect, because Datomic and Datahike do not evaluate them.
+///
+/// # Errors
+/// `INVALID_CLAUSE`.
+pub(crate) fn check_dialect(query: &Query) -> Result<(), Error> {
+    if query.dialect == Dialect::Native {
+        return Ok(());
+    }
     let is_nested = |clause: &Clause| generated_result(query, clause).is_some();
     let Some(clause) = query.find_clause(is_nested) else { return Ok(()) };
     let var = generated_result(query, clause).expect("it was selected by its result");

@@ -170,13 +170,7 @@ impl Walk<'_> {
                 let default = self.operand(term(3));
                 self.uses.defaults.extend(results[0].zip(default));
             }
-            (_, "coalesce", Binding::Scalar(_)) => {
-                self.unite(results[0], first);
-                for arg in &call.args[1..] {
-                    let default = self.operand(term_of(arg));
-                    self.uses.defaults.extend(results[0].zip(default));
-                }
-            }
+            (_, "coalesce", Binding::Scalar(_)) => self.coalesce(call, results[0]),
             (Function::Missing | Function::GetSome, ..) => {
                 self.entity(term(1), source);
                 (2..call.args.len())
@@ -221,6 +215,14 @@ impl Walk<'_> {
                 );
             }
             _ => {}
+        }
+    }
+
+    fn coalesce(&mut self, call: &Call, result: Option<usize>) {
+        self.unite(result, self.var(term_of(&call.args[0])));
+        for arg in &call.args[1..] {
+            let default = self.operand(term_of(arg));
+            self.uses.defaults.extend(result.zip(default));
         }
     }
 

@@ -7,7 +7,7 @@ use super::tables::{self, Table};
 use crate::functions::Function;
 use crate::syntax::ast::{Arg, Call, Clause, Input, Query, SourceId, visit_clauses};
 use crate::syntax::check::{calls, components, scopes};
-use crate::syntax::parse::parse;
+use crate::syntax::parse::{parse, parse_inputs};
 use crate::values::datum::Datum;
 
 /// Deeper subqueries cannot run.
@@ -27,7 +27,15 @@ pub(super) fn add_tables(catalog: &mut Catalog<'_>, depth: usize) {
 
 /// The calls of `query` whose subquery or rules are known only when they run.
 pub(super) fn unknown(query: &Query) -> impl Iterator<Item = &Call> {
-    calls_of(query).into_iter().filter(|call| read(query, call).is_none())
+    let is_literal = |call: &Call| {
+        let Some(Arg::Const(form)) = call.args.first() else { return false };
+        // An invalid subquery is rejected when it is checked itself.
+        let inputs = parse_inputs(query.constant(*form)).map(|subquery| subquery.inputs).unwrap_or_default();
+        let is_computed =
+            |(input, arg): (&Input, &Arg)| matches!((input, arg), (Input::Rules(_), Arg::Var(_)));
+        !inputs.iter().zip(&call.args[1..]).any(is_computed)
+    };
+    calls_of(query).into_iter().filter(move |call| !is_literal(call))
 }
 
 /// For each column of the subquery `form`, whether it is nil in the row that a count returns if nothing matches. `None`
