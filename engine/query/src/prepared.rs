@@ -140,6 +140,7 @@ impl Prepared {
             }
             checked => (checked?, Vec::new()),
         };
+        expressions::check_dialect(&checked.query)?;
         let logic = Arc::new(bind::lowered(&checked, args, true)?);
         if parsed.dialect == Dialect::Native {
             expectations::check_literals(&checked, args)?;
