@@ -1,6 +1,6 @@
 /** The public interface of a replica. */
 /// <reference lib="esnext.disposable" preserve="true" />
-import type { AccessKey, AnnalsError, AnnalsWarning, Report, RowsSnapshot, Subscription, WebSocketClass } from "annalsdb/browser";
+import type { AccessKey, AnnalsError, Report, RowsSnapshot, Subscription, WebSocketClass } from "annalsdb/browser";
 import type { Entity, EntityId, EntityMap, TxData, Uuid, Value } from "annalsdb/browser";
 import type { Checked, Exact, Schema, Untyped } from "annalsdb/browser";
 import type { Store } from "./stores/store.js";
@@ -33,10 +33,6 @@ export interface ReplicaOptions {
   lingerMs?: number;
   /** Called once, in one tab, when a transaction fails, also if that was queued before a reload. */
   onRejected?: (rejection: Rejection) => void;
-  /** Receives each warning of a committed transaction, instead of the log. Local reads have no warnings. */
-  onWarning?: (warning: AnnalsWarning) => void;
-  /** The codes of warnings to drop. */
-  ignoreWarnings?: readonly string[];
   /** An implementation to use instead of the global one, such as that of the package `ws`. */
   WebSocket?: WebSocketClass;
   /** The engine, if a bundler cannot find `annalsdb-replica/annals.wasm` automatically. */

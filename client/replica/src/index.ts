@@ -5,7 +5,7 @@
 export { AnnalsError, BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, kw } from "annalsdb/browser";
 export { add, attribute, call, cas, lookup, patch, retract, retractEntity } from "annalsdb/browser";
 export { floats, vector } from "annalsdb/browser";
-export type { AnnalsWarning, Entity, EntityId, EntityMap, Forms, Report, TxData, Value } from "annalsdb/browser";
+export type { Entity, EntityId, EntityMap, Forms, Report, TxData, Value } from "annalsdb/browser";
 export type * from "./api.js";
 export { DRAFT_PATTERN, DRAFT_SCHEMA } from "./draft-schema.js";
 export { followStore, type FollowOptions, type Follower } from "./follower.js";

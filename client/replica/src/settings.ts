@@ -1,7 +1,7 @@
 /** Checks the options of a replica, and derives its settings from them. */
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
 import { AnnalsError } from "annalsdb/browser";
-import { WarningPolicy, WebSocketCarrier, bearer, encode, socketUrl, type Carrier } from "annalsdb/internal";
+import { WebSocketCarrier, bearer, encode, socketUrl, type Carrier } from "annalsdb/internal";
 import type { ReplicaOptions } from "./api.js";
 import type { SettingsSchema } from "./generated/annals/replica/v1/replica_pb.js";
 import { claimsOf } from "./jwt.js";
@@ -15,7 +15,6 @@ export interface Settings {
   engine: Init<typeof SettingsSchema>;
   lingerMs: number;
   onRejected: ReplicaOptions["onRejected"];
-  warnings: WarningPolicy;
 }
 
 const COUNT_MAX = 2 ** 32 - 1;
@@ -61,7 +60,6 @@ export function settingsOf(options: ReplicaOptions): Settings {
     engine,
     lingerMs: lingerMs === Infinity ? lingerMs : count("lingerMs", lingerMs),
     onRejected,
-    warnings: new WarningPolicy(options),
   };
 }
 

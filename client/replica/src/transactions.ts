@@ -1,7 +1,7 @@
 /** The promises of this tab's transactions, and the reports of failed ones. */
 import { create } from "@bufbuild/protobuf";
 import { AnnalsError, type Report, type TxData } from "annalsdb/browser";
-import { decode, embeddedError, newTxId, raw, report, unknownOutcome, type WarningPolicy } from "annalsdb/internal";
+import { decode, embeddedError, newTxId, raw, report, unknownOutcome } from "annalsdb/internal";
 import type { Rejection, Transaction } from "./api.js";
 import * as pb from "./generated/annals/replica/v1/replica_pb.js";
 import { Deferred, guarded } from "./promises.js";
@@ -28,7 +28,6 @@ export interface Audience {
   /** Tells the other tabs that this one has the rejection of its transaction. */
   acknowledge(id: string): void;
   onRejected?: (rejection: Rejection) => void;
-  warnings: WarningPolicy;
 }
 
 interface Pending extends Intent {
@@ -111,9 +110,7 @@ export class Transactions {
     const [id, { outcome }] = [decode.uuid(settled.outcome.txId).text, settled.outcome];
     const pending = this.#take(id);
     pending?.stored.resolve();
-    if (outcome.case !== "rejected") {
-      return pending?.committed.resolve(report(outcome.value, this.audience.warnings.committed(outcome.value?.warnings)));
-    }
+    if (outcome.case !== "rejected") return pending?.committed.resolve(report(outcome.value));
     const error = embeddedError(outcome.value);
     // This tab has missed the outcome, so the application must not offer the data again.
     if (error.code === "UNKNOWN_OUTCOME") return pending?.committed.reject(error);

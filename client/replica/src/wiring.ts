@@ -66,6 +66,5 @@ export function audience({ role, settings }: Driver): Audience {
     mayLoseRejections: () => role.tabs?.hasMetEarlierRelease ?? false,
     acknowledge: (id) => role.tabs?.acknowledge(id),
     onRejected: settings.onRejected,
-    warnings: settings.warnings,
   };
 }
