@@ -113,11 +113,11 @@ fn a_failed_run_points_into_the_rules_as_they_are_written() {
 }
 
 #[test]
-fn an_error_in_a_query_that_is_text_in_a_query_points_at_its_call() {
+fn an_error_in_a_query_that_is_text_in_a_query_points_at_that_text() {
     let text = r#"[:find ?m :where [(q "[:find (max ?x) . :where [_ :p/age ?y]]" $) ?m]]"#;
     let args = arguments(&people(4), "");
     let prepared = Prepared::new(&read_one(text).expect("the query reads"), &args);
     let error = prepared.map(drop).expect_err("nothing binds ?x");
     let span = error.span().expect("a place");
-    assert!(text[span.start as usize..span.end as usize].starts_with("[(q "), "{error:?}");
+    assert!(text[span.start as usize..span.end as usize].starts_with("\"[:find (max ?x)"), "{error:?}");
 }

@@ -156,8 +156,7 @@ impl Both {
         let (clause, condition) = match random.below(8) {
             0 => (format!("[(< ?{x} {n})]"), format!("{x} < {n}")),
             1 => (format!("[(!= ?{x} ?{y})]"), format!("{x} != {y}")),
-            // The test of a required value for nil is rejected as a mistake.
-            2 if x != "id" => (format!("[(nil? ?{x})]"), format!("{x} ISNULL")),
+            2 => (format!("[(nil? ?{x})]"), format!("{x} ISNULL")),
             3 => (format!("(not [(> ?{x} {n})])"), format!("NOT coalesce({x} > {n}, 0)")),
             4 => (format!("(or [(nil? ?{x})] [(> ?{x} {n})])"), format!("({x} ISNULL OR {x} > {n})")),
             kind => {
@@ -330,6 +329,11 @@ fn select(sqlite: &Connection, sql: &str) -> Rows {
     rows.expect("it starts").collect::<Result<_, _>>().expect("it runs")
 }
 
+/// Whether a query was rejected because it cannot have a row.
+fn tests_required_value_for_nil(error: &annals_edn::Error) -> bool {
+    error.code() == annals_edn::Code::IncomparableTypes && error.message().ends_with("is never nil")
+}
+
 #[test]
 fn random_reports_have_the_rows_of_sqlite() {
     let mut with_nil = 0;
@@ -341,8 +345,13 @@ fn random_reports_have_the_rows_of_sqlite() {
             let both = Both::random(&mut random, &steps);
             let (query, given, sql) = both.finish(&mut random);
             let (args, context) = (arguments(&db, &given), format!("{query}\n{given}\n{sql}"));
-            let ours = Prepared::new(&annals_edn::Edn::string(&*query), &args)
-                .unwrap_or_else(|error| panic!("{error}\n{context}"));
+            let ours = match Prepared::new(&annals_edn::Edn::string(&*query), &args) {
+                Ok(ours) => ours,
+                Err(error) => {
+                    assert!(tests_required_value_for_nil(&error), "{error}\n{context}");
+                    continue;
+                }
+            };
             let rows = by_every_plan(&context, &ours, &args);
             assert_eq!(numbers(&rows), select(&sqlite, &sql), "{context}");
             with_nil += usize::from(rows.iter().flatten().any(|datum| *datum == Datum::Nil));

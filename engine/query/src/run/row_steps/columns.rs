@@ -1,6 +1,6 @@
 //! Calls on whole columns that have no kernel, because their values have no single stored type.
 
-use annals_db::Column;
+use annals_db::{Column, Value};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::nils;
@@ -20,7 +20,10 @@ pub(super) fn evaluate(call: &Call, frame: &DataFrame) -> Option<FrameColumn> {
 
 /// `col` with `default` in place of nil, and with `replaces_false`, of false.
 fn with_default(col: &FrameColumn, default: &Datum, replaces_false: bool) -> Option<FrameColumn> {
+    // `coalesce` converts an integer to the type of such a default.
+    let converts = !replaces_false && matches!(default.value(), Some(Value::Double(_) | Value::BigDec(_)));
     let is_handled = match col.without_nils() {
+        FrameColumn::Data(DatumColumn::Stored(Column::Long(_) | Column::Mixed(_))) if converts => false,
         FrameColumn::Data(DatumColumn::Stored(Column::Boolean(_) | Column::Mixed(_))) => !replaces_false,
         FrameColumn::Data(DatumColumn::Stored(_)) | FrameColumn::Decimals(_) => true,
         _ => false,

@@ -423,10 +423,20 @@ fn inside<T>(
     parsed
 }
 
-/// [`free`] without the variables of nested calls, which are local.
+/// [`free`] without the variables of the nested calls in `clauses`, which are local.
 pub(super) fn written_vars(clauses: &[Clause], names: &Names) -> Vec<VarId> {
     let mut vars = free(clauses);
-    vars.retain(|var| !names.vars[var.0 as usize].is_generated());
+    if !vars.iter().any(|var| names.vars[var.0 as usize].is_generated()) {
+        return vars;
+    }
+    // The guards of a policy can use the result of a call that is outside.
+    let mut local = VarSet::default();
+    crate::syntax::ast::visit_clauses(clauses, &mut |clause| {
+        if let Clause::Function(_, binding) = clause {
+            local.extend(binding.vars().filter(|var| names.vars[var.0 as usize].is_generated()));
+        }
+    });
+    vars.retain(|var| !local.has(*var));
     vars
 }
 

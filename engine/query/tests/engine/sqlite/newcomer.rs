@@ -114,11 +114,16 @@ fn a_report_without_with_has_the_rows_of_sqlite_or_is_rejected() {
                     assert_eq!(numbers(&by_every_plan(&context, &ours, &args)), expected, "{context}")
                 }
                 Err(error) => {
-                    assert_eq!(error.code(), Code::AmbiguousAggregate, "{error}\n{context}");
+                    let is_ambiguous = error.code() == Code::AmbiguousAggregate;
+                    assert!(
+                        is_ambiguous || super::tests_required_value_for_nil(&error),
+                        "{error}\n{context}"
+                    );
                     rejected += 1;
                 }
             }
         }
     }
+    println!("{rejected} of {asked} queries were rejected");
     assert!(rejected * 10 <= asked, "{rejected} of {asked} queries were rejected");
 }
