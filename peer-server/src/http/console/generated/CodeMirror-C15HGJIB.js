@@ -1,4 +1,4 @@
-import{_ as e,a,b,c,d,f,g,h,i,l,m,n,o,p,r,s,t,u,v,y}from"./codemirror-DEVfiAy4.js";import{r as _,t as x}from"./react-Bw-NiJ2T.js";import{d as S,n as C,r as w,s as T}from"./index-CPDWbmVi.js";var E=_(),D=`!=
+import{_ as e,a,b,c,d,f,g,h,i,l,m,n,o,p,r,s,t,u,v,y}from"./codemirror-DEVfiAy4.js";import{r as _,t as x}from"./react-Bw-NiJ2T.js";import{d as S,n as C,r as w,s as T}from"./index-Dh6FbnEe.js";var E=_(),D=`!=
 *
 +
 -
@@ -167,6 +167,7 @@ clojure.string/trim-newline
 clojure.string/triml
 clojure.string/trimr
 clojure.string/upper-case
+coalesce
 coll?
 comp
 comparable
@@ -182,6 +183,7 @@ cosine
 count
 count-distinct
 date-add
+date-format
 date-part
 date-trunc
 day
