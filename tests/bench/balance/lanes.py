@@ -20,7 +20,7 @@ SETTLING_S = 3
 TENANTS = [f"tenant-{number}" for number in range(32)]
 TENANT_ROWS = 100
 # It reads nearly all of a tenant's data. It does so by entity, because frequently read attributes have another cache.
-SCAN = "[:find (count ?v) :where [?e :write/n] [?e ?a ?v]]"
+SCAN = "[:find (count ?v) :with ?v :where [?e :write/n] [?e ?a ?v]]"
 
 
 @dataclass
