@@ -38,7 +38,7 @@ def users(sessions, binding, clauses, *inputs):
         ("?x", "[(q [:find [?s ...] :in $ ?y :where [?s :s/at ?at] [(< ?at ?y)]] $ ?x) [?s ...]]", [NOW]),
         ("?x", "[(q [:find ?s (max ?at) :where [?s :s/at ?at]] $) [[?s ?at]]] [(< ?at ?x)]", [NOW]),
         ("% ?x", "(expired ?s ?x)", [RULES, NOW]),
-        ("[?x ...]", "[?s :s/id ?x]", [[ID, "not a UUID"]]),
+        ("[?x ...]", "[?s :s/id ?x]", [[ID, "00000000-0000-4000-8000-000000000000"]]),
         ("[[?x ?y]]", "[(tuple ?x ?y) ?key] [?s :s/key ?key]", [[[ID, "2020-01-01"]]]),
         ("$ids", "[$ids ?x] [?s :s/id ?x]", [[[ID]]]),
         ("?a ?x", "[?s ?a ?x]", ["s/id", ID]),
@@ -53,7 +53,7 @@ def users(sessions, binding, clauses, *inputs):
         ("?x", "[?s :s/state ?v] [(= ?v ?x)]", [{"db/ident": "state/on"}]),
         ("?x", '[(get-else $ ?s :s/kind "none") ?k] [(!= ?k ?x)]', ["none"]),
         ("?x", "[?s :s/kind ?k] [(name ?k) ?n] (or-join [?k ?n ?x] [(= ?k ?x)] [(= ?n ?x)])", ["a"]),
-        ("?x", "[?s :s/id] [(inc ?s) ?n] [(!= ?n ?x)]", [False]),
+        ("?x", "[?s :s/id] [(inc ?s) ?n] [(!= ?n ?x)]", [0]),
         ("?x ?y", "[?s :s/at ?at] [(< ?at ?y)] [(< ?x ?y)]", ["2000-01-01", NOW]),
         ("?x", "[?s :s/rate ?v] [(<= ?v ?x)]", [0.1]),
         ("?x", "[?s :s/id] [?s :s/at ?at] (or-join [?at ?x] [(false? ?x)] [(> ?at ?x)])", [False]),
@@ -76,6 +76,14 @@ def test_an_ordering_that_cannot_be_converted_is_rejected(sessions, name, value)
     assert error["place"]["field"] == "inputs[0]"
 
 
+@pytest.mark.parametrize(
+    ("binding", "clauses", "value"),
+    [("[?x ...]", "[?s :s/id ?x]", [ID, "not a UUID"]), ("?x", "[?s :s/id] [(inc ?s) ?n] [(!= ?n ?x)]", False)],
+)
+def test_an_input_that_can_never_be_equal_is_rejected(sessions, binding, clauses, value):
+    problem(users(sessions, binding, clauses, value), 400, "INCOMPARABLE_TYPES")
+
+
 def test_a_range_needs_ends_of_the_right_type(sessions):
     assert len(sessions.read("datoms", index="avet", mode="range", components=["s/at", NOW])) == 1
     problem(
@@ -96,7 +104,7 @@ def test_every_value_of_a_response_is_an_input(sessions):
 
 def test_edn_is_not_converted(sessions):
     body = f'{{:query [:find ?s :in $ ?x :where [?s :s/id ?x]] :inputs ["{ID}"]}}'
-    assert ok(sessions.post_edn("query?format=json", body))["result"] == []
+    assert f'#uuid "{ID}"' in problem(sessions.post_edn("query?format=json", body), 400, "INCOMPARABLE_TYPES")["hint"]
 
 
 def test_each_limit_has_its_own_plan(sessions):
