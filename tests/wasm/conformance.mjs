@@ -14,7 +14,7 @@ const MBRAINZ_FILES =
 const MODES = ["from novelty", "from an index", "as subscriptions"];
 
 const compiled = new WebAssembly.Module(readFileSync(modulePath));
-const differences = readFileSync(join(conformance, "differences.edn"), "utf8");
+const differences = `{${entries("differences.edn")}\n${entries("native-dialect.edn")}}`;
 const tally = { passed: 0, failed: 0, skipped: 0 };
 
 /** One instance of the module, with the cases of one file. */
@@ -48,6 +48,12 @@ class Runner {
       return `${this.read(this.exports.output_len())}\n${trap.stack}`;
     }
   }
+}
+
+/** The text between the braces of the map that a file holds. */
+function entries(name) {
+  const text = readFileSync(join(conformance, name), "utf8");
+  return text.slice(text.search(/^\{/m) + 1, text.lastIndexOf("}"));
 }
 
 function caseFiles(folder, data = []) {

@@ -122,11 +122,14 @@ def _split(case: Case) -> Case:
 def _recorded() -> Iterator[Case]:
     directory = ROOT / "tests/conformance"
     different = {key for key, _ in edn.read((directory / "differences.edn").read_text())["map"]}
+    native = dict(edn.read((directory / "native-dialect.edn").read_text())["map"])
     for file in sorted([*directory.glob("oracle/*.edn"), *directory.glob("annals/*.edn")]):
         for case in map(edn.fields, edn.read(file.read_text())):
             if case["id"] in different or case.keys() & {"datomic-only", "database", "unindexed"}:
                 continue
-            replaced = {plain(number): result for number, result in case.get("annals", {"map": []})["map"]}
+            replaced = _replacements(case)
+            if case["id"] in native:
+                replaced |= _replacements(edn.fields(native[case["id"]]))
             expected = [replaced.get(number, result) for number, result in enumerate(case["expect"], 1)]
             translate = partial(_translate, _as_text if case["id"] in MISTYPED_INPUTS else _argument)
             steps = [step for step in map(translate, map(edn.fields, case["steps"]), expected, strict=True) if step]
@@ -135,6 +138,10 @@ def _recorded() -> Iterator[Case]:
                 schema_on_read = options.get("schema-flexibility") == "read"
                 created = {"schema_on_read": schema_on_read, "keep_history": options.get("keep-history", True)}
                 yield Case(f"queries/{case['id']}", steps, created)
+
+
+def _replacements(entry: dict[str, Form]) -> dict[int, Form]:
+    return {plain(number): result for number, result in entry.get("annals", {"map": []})["map"]}
 
 
 def _translate(argument: Callable[[Form], Form], step: dict[str, Form], expected: Form) -> Step | None:
