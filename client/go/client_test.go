@@ -29,7 +29,7 @@ type item struct {
 
 const (
 	manyRows  = `[:find ?n ?s :where [(range 50000) [?n ...]] [(str ?n "-enough-text-for-several-chunks") ?s]]`
-	slowQuery = `[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]`
+	slowQuery = `[:find (count-distinct ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]`
 )
 
 var (

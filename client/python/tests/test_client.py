@@ -133,7 +133,7 @@ def test_ambiguous_values_are_rejected(db, value):
 
 
 def test_cancelling_a_task_leaves_the_client_usable(annals_server, db):
-    slow = "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]"
+    slow = "[:find (count-distinct ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]"
 
     async def main():
         async with annals_server.connect_async() as client:

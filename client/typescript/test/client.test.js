@@ -67,7 +67,7 @@ test("ambiguous values are rejected", async () => {
 
 test("a signal cancels a call and leaves the client usable", async () => {
   const db = await database();
-  const slow = "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
+  const slow = "[:find (count-distinct ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
   await assert.rejects(db.withOptions({ signal: AbortSignal.timeout(100) }).query(slow).all(), { name: "TimeoutError" });
   assert.deepEqual(await db.query(NUMBERS).all(), []);
 });

@@ -30,7 +30,7 @@ final class ClientTest {
     private static final String MANY =
         "[:find ?n ?s :where [(range 50000) [?n ...]] [(str ?n \"-text-for-several-chunks\") ?s]]";
     private static final String SLOW =
-        "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
+        "[:find (count-distinct ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
     private static final Item FIRST = new Item("A \"1\"", new BigDecimal("9.50"));
 
     private record Item(@Attribute("item/code") String code, @Attribute("item/price") BigDecimal price) {}
