@@ -67,6 +67,31 @@ impl Query {
         }
     }
 
+    /// The same query for a relation, if it is a well-formed one for a scalar, a tuple or a collection, without return maps.
+    #[must_use]
+    pub fn as_relation(&self) -> Option<Edn> {
+        let (find, elements) = (self.section("find")?, self.elements());
+        let inner = find.first().and_then(Edn::as_vector);
+        let is_well_formed = match self.shape() {
+            Shape::Relation => false,
+            Shape::Scalar => find.len() == 2 && inner.is_none(),
+            Shape::Collection => find.len() == 1 && inner?.len() == 2,
+            Shape::Tuple => find.len() == 1 && inner?.len() == elements.len(),
+        };
+        if !is_well_formed || ["keys", "strs", "syms"].iter().any(|name| self.section(name).is_some()) {
+            return None;
+        }
+        let mut forms = Vec::new();
+        for (name, items) in &self.sections {
+            forms.push(Edn::keyword(name.as_str()));
+            match name == "find" {
+                true => forms.extend(elements.iter().copied().cloned()),
+                false => forms.extend_from_slice(items),
+            }
+        }
+        Some(Edn::vector(forms))
+    }
+
     /// The variables that stand for entities, given the arguments as written.
     #[must_use]
     pub fn entity_variables(&self, scope: &Scope<'_>, args: &[Edn]) -> HashSet<String> {
@@ -103,6 +128,20 @@ pub enum Shape {
     Tuple,
     /// one value
     Scalar,
+}
+
+impl Shape {
+    /// The result in this shape for the `rows` of a relation, of which a scalar and a tuple are the first.
+    #[must_use]
+    pub fn of_rows(self, rows: &[Edn]) -> Edn {
+        let first_cell = |row: &Edn| row.as_seq().expect("a row is a vector")[0].clone();
+        match self {
+            Shape::Relation => Edn::vector(rows.to_vec()),
+            Shape::Collection => Edn::vector(rows.iter().map(first_cell).collect()),
+            Shape::Tuple => rows.first().cloned().unwrap_or_else(Edn::nil),
+            Shape::Scalar => rows.first().map_or_else(Edn::nil, first_cell),
+        }
+    }
 }
 
 fn name_of(form: &Edn) -> Option<String> {

@@ -11,6 +11,7 @@ use super::{
     Endpoint, Fields, declared_inputs, fault, map, member, other_view, point, rejection, tempids,
     view_fields, walk_fields,
 };
+use crate::columns::Query;
 use crate::remote::RemoteDatabase;
 use crate::system::{Attribute, Committed, Count, Database, Datom, Datoms, Point, Source, View};
 
@@ -141,6 +142,13 @@ impl Database for Datomic {
         let has_filter = |(key, _): &(Edn, Edn)| *key == Edn::keyword("filter");
         let is_filtered =
             !source.filters.is_empty() || args.iter().filter_map(other_view).flatten().any(has_filter);
+        if !is_filtered
+            && let Ok(parsed) = Query::of(query)
+            && let Some(relation) = parsed.as_relation()
+        {
+            let rows = self.query(source, &relation, args)?;
+            return Ok(parsed.shape().of_rows(rows.as_seq().expect("a relation is a vector")));
+        }
         if is_filtered || !is_relation(query) {
             return self.remote.query(source, query, args);
         }
