@@ -113,10 +113,11 @@ fn a_key_reads_one_tenant_until_it_is_revoked() {
 #[test]
 fn policy_mistakes_get_a_warning() {
     let (_folder, admin, _server) = cluster("--memory");
-    admin.write(
-        "typo.edn",
-        "[{:db/ident :doc/typo? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tennant]]}}]",
-    );
+    let function =
+        "[{:db/ident :doc/typo? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tennant]]}}]";
+    admin.write("typo.edn", function);
+    fails(&admin, "transact docs typo.edn", 12, "?tennant");
+    admin.write("typo.edn", function.replace("?tennant", "?customer"));
     admin.ok("transact docs typo.edn");
     let policy = r#"--read-policy '(doc/read? ?e "acme")'"#;
     for (line, warning) in [
@@ -137,7 +138,7 @@ fn policy_mistakes_get_a_warning() {
     }
     let checked = admin.ok("access check key:a docs");
     assert!(
-        checked.lines().any(|line| line.starts_with("warning ") && line.contains("?tennant")),
+        checked.lines().any(|line| line.starts_with("warning ") && line.contains("?customer")),
         "{checked}"
     );
 }

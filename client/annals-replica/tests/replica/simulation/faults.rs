@@ -113,7 +113,7 @@ fn change_membership(world: &mut World, user: &str) -> &'static str {
 }
 
 fn excise(world: &mut World) -> &'static str {
-    let found = world.server.query("[:find [?e ?secret] :where [?e :task/secret ?secret]]");
+    let found = world.server.query("[:find [?e ?secret] :where [?e :task/secret ?secret] :limit 1]");
     let Some([e, secret]) = found.as_seq() else { return "nothing to excise" };
     let secret = secret.as_str().unwrap().to_owned();
     let is_stored = world.devices.iter().any(|device| device.store.contains(&secret));
