@@ -107,7 +107,8 @@ fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
 
     let mut terminal = Terminal::open(&folder, &endpoint, 200);
     terminal.run("\\timeout 10m");
-    terminal.send("[:find (count ?c) . :where [(range 100000) [?a ...]] [(range 100000) [?b ...]]\r");
+    terminal
+        .send("[:find (count-distinct ?c) . :where [(range 100000) [?a ...]] [(range 100000) [?b ...]]\r");
     terminal.send("[(* ?a ?b) ?c] [(neg? ?c)]]\r");
     wait_for_running_queries(&metrics, 1.0);
     terminal.send("\x03");
