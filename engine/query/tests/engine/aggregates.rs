@@ -150,6 +150,8 @@ fn a_query_that_says_what_it_means_keeps_its_result() {
         ("(sum ?t) . :with ?o", "[?o :order/total ?t] [?o :order/tags ?g]", "20"),
         ("(sum ?t) . :with ?t", "[?o :order/total ?t]", "14"),
         ("(sum ?t) . :with ?c ?t", ORDERS, "14"),
+        ("(sum ?t) . :with ?n", "[?o :order/number ?n] [?o :order/total ?t]", "24"),
+        ("(sum ?t) . :with ?n ?o", &format!("{ORDERS} [?c :customer/name ?n]"), "24"),
         ("(sum ?least) . :with ?s", &format!("[_ :order/total ?s] {least}"), "4"),
         ("(sum ?y) . :with ?o", "[?o :order/total ?t] [_ :product/weight ?w] [(* ?t ?w) ?y]", "12.0"),
         ("[(count-distinct ?t) (min ?t) (distinct ?t)]", "[_ :order/total ?t]", "[2 4 #{4 10}]"),
@@ -200,6 +202,9 @@ fn an_aggregate_with_two_readings_is_rejected() {
         ("(count ?c) (count ?o)", ORDERS, "(count-distinct ?c)"),
         ("(sum ?q) (sum ?x)", LINES, "a query of its own, with :with ?p"),
         ("(sum ?t) :with ?c", ORDERS, "write :with ?o; to count equal values once, add ?t to :with"),
+        ("(sum ?t) :with ?n", &format!("{ORDERS} [?c :customer/name ?n]"), "write :with ?o"),
+        ("(count ?l) (count ?x)", LINES, "(count-distinct ?x)"),
+        ("(count ?w)", "[?l :line/product ?p] (optional [?p :product/weight ?w])", "add :with ?l"),
         ("(sum ?y) :with ?p", &format!("{LINES} [(* ?q ?x) ?y]"), "write :with ?l"),
         (
             "(sum ?t)",
@@ -214,6 +219,7 @@ fn an_aggregate_with_two_readings_is_rejected() {
         ("?n", r#"[(q "[:find (count ?t) . :where [?o :order/total ?t]]" $) ?n]"#, "add :with ?o"),
         ("?s", "(spent ?c ?t) [(over (sum ?t)) ?s]", "return ?o from the rule spent"),
         ("?s", "[_ :order/total ?t] [(over (count ?t)) ?s]", "write [?row :order/total ?t] for"),
+        ("?s", "[_ :order/customer ?c] [(over (count ?c)) ?s]", "write [?row :order/customer ?c] for"),
         ("?s", "[_ :order/total ?t] [(over (rank) :order-by ?t) ?s]", "(or [_ :order/total ?t]) for"),
         (
             "?s",
@@ -231,6 +237,9 @@ fn a_window_counts_every_row() {
     let distinct = "[(q [:find [?t ...] :with ?t :where [_ :order/total ?t]] $) [?t ...]]";
     assert_results(&[
         ("?s .", "[_ :order/total ?t] [(over (sum ?t)) ?s]", "24"),
+        ("?s .", "[?row :order/customer ?c] [(over (count ?c)) ?s]", "3"),
+        ("?s .", "(or [_ :order/customer ?c]) [(over (count ?c)) ?s]", "2"),
+        ("?s .", "[?o :order/customer _] [(over (count ?o)) ?s]", "3"),
         ("?s .", "(total _ ?t) [(over (avg ?t)) ?s]", "8.0"),
         ("?s .", "[?row :line/product ?p] [?p :product/price ?x] [(over (sum ?x)) ?s]", "14"),
         ("?s .", "(or [_ :line/product ?p]) [?p :product/price ?x] [(over (sum ?x)) ?s]", "11"),
@@ -248,6 +257,71 @@ fn each_event_of_a_history_counts() {
     assert_eq!(printed(&history, sum, "", Dialect::Native).unwrap(), "33");
     let total = "[:find ?t . :where [[:order/number 3] :order/total ?t]]";
     assert_eq!(printed(&history, total, "", Dialect::Native).unwrap_err().code(), Code::TooManyRows);
+}
+
+#[test]
+fn a_hint_in_a_history_keeps_the_events_of_every_aggregate() {
+    let history = apply(&shop(), "[{:order/number 3 :order/total 5}]").history();
+    let hint = hint(&history, &with_rules("(count ?o) (sum ?t)", "[?o :order/total ?t]"));
+    let correction = "write [?o :order/total ?t ?row] for [?o :order/total ?t], and add :with ?o ?row ?t;";
+    assert!(hint.contains(correction), "{hint}");
+    let corrected = "[:find (count ?o) (sum ?t) :with ?o ?row ?t :where [?o :order/total ?t ?row]]";
+    assert_eq!(printed(&history, corrected, "", Dialect::Native).unwrap(), "#{[5 33]}");
+}
+
+#[test]
+fn an_unknown_attribute_in_a_history_is_not_reported_as_an_ambiguity() {
+    let history = shop().history();
+    let code = |find: &str| {
+        let query = format!("[:find {find} :where [?o :order/totl ?t]]");
+        printed(&history, &query, "", Dialect::Native).expect_err(&query).code()
+    };
+    assert_eq!(code("(count ?o) (sum ?t)"), code("?o ?t"));
+}
+
+#[test]
+fn an_optional_value_beside_the_count_of_the_rows_counts_their_matches() {
+    let weights = "[?l :line/product ?p] [?l :line/quantity ?q] (optional [?p :product/weight ?w])";
+    assert_results(&[
+        ("[(count ?l) (count ?w)]", weights, "[3 2]"),
+        ("?q (count ?l) (count ?w)", weights, "#{[1 1 0] [2 2 2]}"),
+    ]);
+}
+
+#[test]
+fn a_subquery_counts_no_matches_of_a_missing_value() {
+    // The mug has no weight.
+    let products = "[?p :product/price ?x] (optional [?p :product/weight ?w])";
+    let call = |find: &str, clauses: &str| format!("(q [:find {find} :in $ ?w :where {clauses}] $ ?w)");
+    let same = "[?e :product/weight ?w] [?e :product/price ?y]";
+    let count = call("(count ?e) .", same);
+    let lighter = call("(count ?e) .", "[?e :product/weight ?v] [(< ?v (* 2 ?w))]");
+    let either = call(
+        "(count ?e) .",
+        "(or [?e :product/weight ?w] (and [?e :product/weight ?w] [?e :product/price 8]))",
+    );
+    let bounded =
+        "(q [:find (count ?e) . :in $ ?w ?z :where [?e :product/weight ?w] (not [(< ?z 0)])] $ ?w ?z)";
+    for (find, clauses, expected) in [
+        ("?x ?n", format!("[{count} ?n]"), "#{[3 1] [8 0]}"),
+        ("?x", format!("[{count} ?n] [(< ?n 1)]"), "#{[8]}"),
+        ("?x", format!("[(< {count} 1)]"), "#{[8]}"),
+        ("?x", format!("(not [(< {count} 1)])"), "#{[3]}"),
+        ("?x ?n", format!("(optional [{count} ?n])"), "#{[3 1] [8 0]}"),
+        ("(avg ?n) . :with ?p", format!("[{count} ?n]"), "0.5"),
+        ("?x ?n", format!("[{lighter} ?n]"), "#{[3 1] [8 0]}"),
+        ("?x ?n", format!("[{either} ?n]"), "#{[3 1] [8 0]}"),
+        ("?x ?n", format!("[(* 2 ?w) ?z] [{bounded} ?n]"), "#{[3 1] [8 0]}"),
+        ("?x ?n", format!("[{} [?n ...]]", call("[(count ?e) ...]", same)), "#{[3 1] [8 0]}"),
+        ("?x ?n ?s", format!("[{} [?n ?s]]", call("[(count ?e) (sum ?y)]", same)), "#{[3 1 3] [8 0 nil]}"),
+        ("?x ?n ?s", format!("[{} [[?n ?s]]]", call("(count ?e) (sum ?y)", same)), "#{[3 1 3] [8 0 nil]}"),
+        ("?x ?s", format!("[{} ?s]", call("(sum ?y) .", same)), "#{[3 3] [8 nil]}"),
+    ] {
+        assert_results(&[(find, &format!("{products} {clauses}"), expected)]);
+    }
+    let query = read_one(&format!("[:find ?x ?n :where {products} [{count} ?n]]")).unwrap();
+    let prepared = Prepared::new(&query, &arguments(&shop(), "")).unwrap();
+    assert!(prepared.checked().departures.iter().any(|it| it.message.contains("missing value")));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! They are the outputs of an `optional` and of some windows, the guards of a `given`, and what is computed from those.
 //! Any other nil, such as that of a tuple, stays an ordinary value. [`nil_tests`] rewrites the clauses that use them.
 
+mod counts;
 mod departures;
 mod inputs;
 mod nil_tests;
@@ -263,10 +264,7 @@ impl<'q> Analysis<'q> {
         let takes_nil = |at: usize| match clause {
             _ if self.is_guard(clause, at) => true,
             Clause::Rule(call) => self.nil_params.contains(&(call.rule, at)),
-            Clause::Predicate(call) | Clause::Function(call, _) => {
-                let name = call.function.name();
-                NIL_AS_EMPTY.contains(&name) || TOTAL.contains(&name) || CONDITIONALS.contains(&name)
-            }
+            Clause::Predicate(call) | Clause::Function(call, _) => receives_nil(call),
             _ => true,
         };
         let args = arguments(clause).into_iter();
@@ -290,6 +288,12 @@ impl<'q> Analysis<'q> {
             && binding.vars().all(|result| call.vars().all(|var| var != result))
             && may_return_nil()
     }
+}
+
+/// Whether `call` is evaluated even if an argument is missing.
+fn receives_nil(call: &Call) -> bool {
+    let name = call.function.name();
+    NIL_AS_EMPTY.contains(&name) || TOTAL.contains(&name) || CONDITIONALS.contains(&name)
 }
 
 /// The variables of the patterns among `clauses`.

@@ -99,6 +99,7 @@ impl Both {
 #[test]
 fn a_report_without_with_has_the_rows_of_sqlite_or_is_rejected() {
     let (mut asked, mut rejected) = (0, 0);
+    let (mut aggregated, mut rejected_aggregated) = (0, 0);
     for seed in annals_seeds::seeds(0..6) {
         let mut random = Random(seed);
         let (db, sqlite) = shop(&mut random);
@@ -108,7 +109,9 @@ fn a_report_without_with_has_the_rows_of_sqlite_or_is_rejected() {
             let (query, given, sql) = Both::random(&mut random, &steps).report(&mut random);
             let (args, context) = (arguments(&db, &given), format!("{query}\n{given}\n{sql}"));
             let expected = select(&sqlite, &sql);
+            let has_aggregates = query.split(":in").next().is_some_and(|find| find.contains('('));
             asked += 1;
+            aggregated += usize::from(has_aggregates);
             match Prepared::new(&Edn::string(&*query), &args) {
                 Ok(ours) => {
                     assert_eq!(numbers(&by_every_plan(&context, &ours, &args)), expected, "{context}")
@@ -119,11 +122,14 @@ fn a_report_without_with_has_the_rows_of_sqlite_or_is_rejected() {
                         is_ambiguous || super::tests_required_value_for_nil(&error),
                         "{error}\n{context}"
                     );
+                    println!("{error}\n{query}\n");
                     rejected += 1;
+                    rejected_aggregated += usize::from(has_aggregates);
                 }
             }
         }
     }
     println!("{rejected} of {asked} queries were rejected");
+    println!("{rejected_aggregated} of {aggregated} queries with aggregates were rejected");
     assert!(rejected * 10 <= asked, "{rejected} of {asked} queries were rejected");
 }

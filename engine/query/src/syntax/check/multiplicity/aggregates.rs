@@ -104,7 +104,8 @@ impl<'g, 'c> Grouping<'g, 'c> {
     }
 
     /// A count of rows and one of distinct values are both common, so the query must say which it means. The elements of a
-    /// list are an exception, if nothing else tells rows apart.
+    /// list are an exception, if nothing else tells rows apart. So is an optional value beside the count of the entity that
+    /// does: it counts the rows that have a match.
     fn value_count(&self, aggregated: Aggregated) -> Result<Vec<VarId>, Error> {
         let holders = self.model.occurrences(aggregated.value);
         let (of_basis, of_value) =
@@ -113,7 +114,10 @@ impl<'g, 'c> Grouping<'g, 'c> {
         let is_list = of_value.covers(&self.rows)
             && holders.vars.without(&of_value).iter().all(|var| self.model.is_position(var));
         let has_row_per_holder = self.determined_by(holders.vars.iter()).covers(&self.rows);
-        if holders.hidden.is_some() || !(is_list || (has_every_row && has_row_per_holder)) {
+        let counts_matches = self.model.dependencies.is_optional(aggregated.value)
+            && self.determined_by(self.counted.iter()).covers(&self.rows);
+        if holders.hidden.is_some() || !(is_list || (has_every_row && (has_row_per_holder || counts_matches)))
+        {
             return Err(self.ambiguous(aggregated, &holders));
         }
         Ok(self.missing_keys(aggregated, &holders))
@@ -130,7 +134,7 @@ impl<'g, 'c> Grouping<'g, 'c> {
     }
 
     /// `:with` says which rows count. It is rejected only if it names an entity that several holders share, such as the
-    /// customer of the orders whose totals are summed.
+    /// customer of the orders whose totals are summed, or a unique value of that entity.
     fn check_with(&self, aggregated: Aggregated) -> Result<(), Error> {
         let (model, with) = (self.model, &self.model.query().with);
         let mut keys = self.counted.clone();
@@ -148,7 +152,14 @@ impl<'g, 'c> Grouping<'g, 'c> {
         let shared = shared.within(&model.entities).without(&model.determined_by([], Trust::Intended));
         let is_hidden = holders.hidden.as_ref().is_some_and(|hidden| hidden.is_stored)
             && with.iter().all(|var| model.entities.has(*var));
-        match is_hidden || with.iter().any(|var| shared.has(*var)) {
+        let names_shared = |var: &VarId| match model.entities.has(*var) {
+            true => shared.has(*var),
+            false => {
+                let identified = model.determined_by([*var], Trust::Intended);
+                identified.within(&model.holders(*var).vars).meets(&shared)
+            }
+        };
+        match is_hidden || with.iter().any(names_shared) {
             true => Err(self.ambiguous(aggregated, &holders)),
             false => Ok(()),
         }
@@ -171,6 +182,8 @@ impl<'g, 'c> Grouping<'g, 'c> {
         let nameable = |vars: &VarSet| VarSet::from_iter(vars.iter().filter(|var| !model.is_position(*var)));
         let mut rows = self.rows.clone();
         rows.join(&holders.vars);
+        // In a history, the transaction of each datom tells rows apart too.
+        self.rows.iter().for_each(|var| rows.join(&model.holders(var).vars));
         let of_holders = self.determined_by(holders.vars.iter());
         let readings = Readings {
             row_keys: model.keys(&self.groups, &nameable(&rows), trust),

@@ -86,6 +86,11 @@ impl Dependencies {
         self.optionals.push(outputs);
     }
 
+    /// Whether an `optional` binds `var`.
+    pub(super) fn is_optional(&self, var: VarId) -> bool {
+        self.optionals.iter().any(|outputs| outputs.has(var))
+    }
+
     /// `vars`, and all that they determine.
     pub(super) fn closure(&self, vars: impl IntoIterator<Item = VarId>, trust: Trust<'_>) -> VarSet {
         let mut closure = Closure::new(self, trust);

@@ -36,9 +36,17 @@ pub(super) fn row_keys(
         _ => return ordering_keys(model, over, &named),
     };
     match Kind::of(model, aggregate, value) {
-        None | Some(Kind::EntityCount) => Ok(Vec::new()),
+        None => Ok(Vec::new()),
+        Some(Kind::EntityCount) => check_entity_count(model, over, &named).map(|()| Vec::new()),
         Some(kind) => aggregate_keys(model, over, &named, (kind, value)),
     }
+}
+
+/// If rows differ only in a blank, the count could be that of the rows, or that of the entities.
+fn check_entity_count(model: &RowModel<'_>, over: &WindowClause, named: &VarSet) -> Result<(), Error> {
+    let mut blanks = model.keys(named, &model.rows, Trust::Assumed(named));
+    blanks.retain(|var| !model.is_position(*var));
+    if blanks.is_empty() { Ok(()) } else { Err(hints::ambiguous_window(model, over, &blanks, &blanks)) }
 }
 
 fn aggregate_keys(

@@ -2,7 +2,7 @@
 //!
 //! A predicate, a rule, a pattern or a join on one gets a test for nil, and a function becomes an `optional` of its own.
 
-use super::{Analysis, arguments, matched, stages};
+use super::{Analysis, arguments, counts, matched, stages};
 use crate::syntax::ast::{At, Clause, Input, OptionalClause, Query, VarId};
 use crate::syntax::check::Departure;
 use crate::syntax::constructs::is_present;
@@ -30,6 +30,7 @@ pub(in crate::syntax::check) fn add_tests(query: &mut Query, departures: &mut Ve
     query.clauses = analysis.tested(&query.clauses, analysis.guards.clone(), &inputs);
     let branches = query.rules.iter_mut().flat_map(|rule| &mut rule.branches);
     branches.zip(bodies).for_each(|(branch, clauses)| branch.clauses = clauses);
+    counts::add_empty_results(query, departures);
 }
 
 impl Analysis<'_> {

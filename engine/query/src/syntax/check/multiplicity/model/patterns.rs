@@ -45,11 +45,13 @@ impl<'c> RowModel<'c> {
         let [e, a, v, tx, op] = [0, 1, 2, 3, 4].map(|at| self.term(pattern.term(at), place, at));
         self.rows.extend([e, a, v].into_iter().chain(pattern.terms.iter().copied().filter_map(variable)));
         self.entities.extend([e, a, tx]);
-        // What is said about a transaction does not change.
-        let has_versions = db.view.is_history && !transactions.has(e);
-        let datom = if has_versions { vec![e, a, v, tx, op] } else { vec![e, a, v] };
         let name = if let Term::Const(id) = pattern.a() { Some(self.query().constant(id)) } else { None };
         let attribute = name.and_then(|name| db.attribute(name));
+        // An unknown attribute has no facts. If it is misspelled, that is reported later.
+        let is_unknown = attribute.is_none() && name.is_some_and(|name| name.as_keyword().is_some());
+        // What is said about a transaction does not change.
+        let has_versions = db.view.is_history && !is_unknown && !transactions.has(e);
+        let datom = if has_versions { vec![e, a, v, tx, op] } else { vec![e, a, v] };
         self.entities.extend(attribute.is_some_and(Attribute::is_ref).then_some(v));
         self.set_origin(v, Origin { attribute, ..Origin::new(Binder::Pattern, datom.clone(), Vec::new()) });
         for var in [tx, op] {
@@ -61,8 +63,6 @@ impl<'c> RowModel<'c> {
         let is_enforced = !db.view.is_history && !db.view.is_loose;
         let certainty = if is_enforced { Certainty::Certain } else { Certainty::Intended };
         [tx, op].into_iter().for_each(|var| self.dependencies.add(&datom, var, certainty));
-        // An unknown attribute has no facts. If it is misspelled, that is reported later.
-        let is_unknown = attribute.is_none() && name.is_some_and(|name| name.as_keyword().is_some());
         if is_unknown || attribute.is_some_and(|it| it.cardinality == Cardinality::One) {
             self.dependencies.add(&[e], v, certainty);
         }
