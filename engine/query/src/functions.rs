@@ -11,6 +11,7 @@
 pub(crate) mod aggregate;
 mod batch;
 mod bits;
+pub(crate) mod by_value;
 mod calendar;
 mod callee;
 mod collections;

@@ -31,7 +31,7 @@ impl Function {
     /// Whether the time of a call is at most proportional to the size of its arguments.
     pub(crate) fn is_cheap(self) -> bool {
         match self {
-            Function::Scalar(_) => CHEAP_FUNCTIONS.contains(&self.name()),
+            Function::Scalar(_) => self.is_by_value() || CHEAP_FUNCTIONS.contains(&self.name()),
             Function::Query | Function::Fulltext | Function::TxIds | Function::TxData | Function::Entity => {
                 false
             }

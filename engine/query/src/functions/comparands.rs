@@ -15,7 +15,8 @@ use crate::values::identify::{self, Role};
 pub(crate) fn resolve(db: &Db, datum: &Datum, other: Option<&Datum>) -> Result<Datum, Error> {
     let may_be_name = |datum: &Datum| !matches!(datum, Datum::Value(Value::Ref(_) | Value::Long(_)));
     Ok(match datum {
-        Datum::Nil => Datum::bool(false),
+        // The stand-in for nil must differ from `other`, unless that is nil too.
+        Datum::Nil => Datum::bool(other == Some(&Datum::bool(false))),
         _ if other.is_some_and(|other| !matches!(other, Datum::Value(Value::Ref(_)))) => datum.clone(),
         Datum::Set(items) if items.iter().any(may_be_name) => {
             Datum::set(items.iter().map(|item| identified(db, item)).collect::<Result<_, _>>()?)

@@ -4,11 +4,13 @@ use std::cmp::Ordering;
 
 use annals_edn::{Code, Error};
 
+use super::by_value::{self, Idents};
 use super::higher_order::{self as higher, FunctionArguments};
 use super::vectors::Measure;
 use super::{
-    Function, Nested, Scalar, bits, calendar, callee, collections as coll, conditionals, decimals, format,
-    maps, math, methods, policies, reading, regexes, registered, search, sequences as seqs, text,
+    Comparison, Function, Nested, Scalar, bits, calendar, callee, collections as coll, conditionals,
+    decimals, format, maps, math, methods, policies, reading, regexes, registered, search, sequences as seqs,
+    text,
 };
 use crate::values::datum::Datum;
 use crate::values::number::{Arithmetic, IntegerDivision};
@@ -104,13 +106,39 @@ impl Function {
     pub(crate) const IS_ABSENT: Function = Function::Scalar(Scalar(u16::MAX - 2));
     /// Keeps an optional value from reaching a clause as nil.
     pub(crate) const IS_PRESENT: Function = Function::Scalar(Scalar(u16::MAX - 3));
+
+    /// The variant of a comparison for operands whose types can differ ([`by_value`]), if it has one.
+    pub(crate) fn by_value(self, idents: Idents) -> Option<Function> {
+        let mut variants = (FIRST_BY_VALUE..MARKERS.len()).filter(|at| MARKERS[*at].name == self.name());
+        let at = if idents == Idents::Resolved { variants.next() } else { variants.next_back() }?;
+        Some(Function::Scalar(Scalar(u16::MAX - at as u16)))
+    }
+
+    /// Whether it is a result of [`Function::by_value`].
+    pub(super) fn is_by_value(self) -> bool {
+        matches!(self, Function::Scalar(Scalar(at))
+            if (FIRST_BY_VALUE..MARKERS.len()).contains(&usize::from(u16::MAX - at)))
+    }
 }
 
-static MARKERS: [Entry; 4] = [
+/// The markers from this index on are comparisons. Of two with one name, the first is for resolved idents.
+const FIRST_BY_VALUE: usize = 4;
+
+static MARKERS: [Entry; 14] = [
     entry("no-match", 0, ANY, |_| Err(Error::new(Code::Internal, "an optional was planned as an or"))),
     entry("over", 1, ANY, |_| Err(Error::new(Code::Internal, "a window was planned as a function"))),
     entry("nil?", 1, 1, |args| Ok(Datum::bool(matches!(args[0], Datum::Nil)))),
     entry("some?", 1, 1, |args| Ok(Datum::bool(!matches!(args[0], Datum::Nil)))),
+    entry("=", 1, ANY, |args| by_value::all_equal(args, Idents::Resolved).map(Datum::bool)),
+    entry("=", 1, ANY, |args| by_value::all_equal(args, Idents::Unresolved).map(Datum::bool)),
+    entry("not=", 1, ANY, |args| Ok(Datum::bool(!by_value::all_equal(args, Idents::Resolved)?))),
+    entry("not=", 1, ANY, |args| Ok(Datum::bool(!by_value::all_equal(args, Idents::Unresolved)?))),
+    entry("distinct?", 1, ANY, |args| by_value::all_distinct(args, Idents::Resolved)),
+    entry("distinct?", 1, ANY, |args| by_value::all_distinct(args, Idents::Unresolved)),
+    entry("<", 2, 2, |args| by_value::compare(Comparison::Less, args)),
+    entry("<=", 2, 2, |args| by_value::compare(Comparison::LessOrEqual, args)),
+    entry(">", 2, 2, |args| by_value::compare(Comparison::Greater, args)),
+    entry(">=", 2, 2, |args| by_value::compare(Comparison::GreaterOrEqual, args)),
 ];
 
 /// Alternative names, each with its canonical name.

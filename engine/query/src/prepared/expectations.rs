@@ -11,7 +11,9 @@ use annals_edn::{Edn, Error, Keyword, Node};
 
 use crate::syntax::ast::{Query, SourceId};
 use crate::syntax::check::CheckedQuery;
-use crate::syntax::check::mistakes::{Expected, InputTest, Part, Types, Use, incomparable};
+use crate::syntax::check::mistakes::{
+    Expected, InputTest, Part, Relation, Types, Use, equals_no_float, incomparable,
+};
 use crate::values::argument::Argument;
 use crate::values::datum::Datum;
 use crate::values::identify;
@@ -86,6 +88,7 @@ impl Tester<'_> {
     fn accepts(self, form: &Edn, usage: &Use) -> bool {
         match (usage, &form.node) {
             (_, Node::Nil) => true,
+            (Use::Typed(types, Relation::Equality), _) if equals_no_float(form, *types) => false,
             (Use::Typed(types, relation), _) => types.comparable(*relation).meets(Types::of_form(form)),
             (Use::Constant(constant), _) => constant == form,
             (Use::Entity(source) | Use::Reference(source), Node::Vector(parts) | Node::List(parts)) => {

@@ -2,8 +2,8 @@
 //!
 //! Reading order: [`arguments`] (inputs and their arguments), [`calls`] (rules and rule calls), [`components`]
 //! (recursion and stratification), [`scopes`] (the variables of `optional`, `given` and windows), [`safety`] (required
-//! bindings), [`mistakes`] (comparisons and joins that cannot be meant), [`multiplicity`] (the rows that an aggregate
-//! counts), [`defaults`] (those of `coalesce`), [`expressions`] (nested calls), [`nullable`] (what a nil does),
+//! bindings), [`defaults`] (those of `coalesce`), [`mistakes`] (comparisons and joins that cannot be meant),
+//! [`multiplicity`] (the rows that an aggregate counts), [`expressions`] (nested calls), [`nullable`] (what a nil does),
 //! [`canonical`] (result order) and [`given`] (inputs that identify entities).
 
 mod arguments;
@@ -134,12 +134,12 @@ pub(crate) fn check_for_views(
     scopes::check(&mut query, inputs, &mut departures)?;
     safety::check(&query, &databases, recent)?;
     let local_inputs = local_inputs::find(&query);
+    defaults::convert(&mut query, inputs);
     let mut expectations = mistakes::Expectations::default();
     if query.dialect == Dialect::Native {
         expectations = mistakes::check(&mut query, inputs, &mut departures)?;
         multiplicity::resolve(&mut query, inputs, &mut departures)?;
     }
-    defaults::convert(&mut query, inputs);
     expressions::resolve(&mut query, &mut departures)?;
     nullable::add_tests(&mut query, &mut departures);
     let canonical = canonical::order(&query, &databases);

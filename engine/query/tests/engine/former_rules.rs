@@ -144,7 +144,7 @@ fn a_stored_body_is_native_in_a_compatible_query() {
 #[test]
 fn functions_that_call_each_other_are_reviewed_separately() {
     let even =
-        "{:params [?n] :where [(or-join [?n] [(= ?n 0)] (and [(pos? ?n)] [(dec ?n) ?m] [(f/odd? ?m)]))]}";
+        "{:params [?n] :where [(or-join [?n] [(zero? ?n)] (and [(pos? ?n)] [(dec ?n) ?m] [(f/odd? ?m)]))]}";
     let odd = "{:params [?n] :where [[(pos? ?n)] [(dec ?n) ?m] [(f/even? ?m)]]}";
     let caller = "{:find [?x .] :where [[(f/sum) ?x]]}";
     let (db, upgrade) =

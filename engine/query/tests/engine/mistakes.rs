@@ -3,6 +3,7 @@
 mod comparisons;
 mod inputs;
 mod joins;
+mod mixed;
 mod policies;
 mod subqueries;
 

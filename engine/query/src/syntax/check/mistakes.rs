@@ -22,10 +22,10 @@ use annals_edn::Error;
 
 use super::{Departure, InputShape};
 use crate::syntax::ast::{Query, SourceId};
-pub(crate) use conversion::incomparable;
+pub(crate) use conversion::{equals_no_float, incomparable};
 use inference::Inference;
 pub(crate) use joins::check_parameters;
-pub(crate) use types::Types;
+pub(crate) use types::{Relation, Types};
 pub(crate) use usage::{Expected, InputTest, LiteralTest, Part, Use};
 
 /// The tests that need a database or the arguments, and what else preparing a query needs from this analysis.

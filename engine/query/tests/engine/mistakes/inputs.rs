@@ -83,6 +83,9 @@ fn an_input_of_the_wrong_type_is_rejected() {
         ("?x", "(given ?x [?o :order/placed ?t] «[(< ?t ?x)])", "\"2020-01-01\"", "write #inst"),
         ("?x", "(given ?x «[?o :order/depot ?x])", "\"7\"", "write 7"),
         ("?x", "(not «[?o :order/price ?x])", "14.5", "write 14.5M"),
+        ("?x", "«[?o :order/weight ?x]", "1.1", "write #float 1.1"),
+        ("?x", "«[?o :order/weight ?x]", "1.1M", "write #float 1.1"),
+        ("?x", "[?o :order/weight ?w] «[(= ?x ?w)]", "1.1", "write #float 1.1"),
         ("[?from ?to]", "[(< ?from ?n)] «[(< ?n ?to)]", "[1 \"3\"]", "write 3"),
         ("[?x ...]", "«[(= ?n ?x)]", "[1 \"2\"]", "write 2"),
         ("?xs", "«[(contains? ?xs ?n)]", "[\"2\"]", "write 2"),
@@ -105,6 +108,9 @@ fn an_input_is_accepted_if_it_suits_one_of_its_uses() {
         ("?x", "[(entid $ ?x) ?_id]", ":status/unknown", "[]"),
         ("[?x ...]", "[(= ?n ?x)]", "[nil 2N]", "[2]"),
         ("?x", "[(< ?n ?x)]", "1.5", "[1]"),
+        ("?x", "[?o :order/weight ?x]", "#float 1.1", "[1]"),
+        ("?x", "[?o :order/weight ?w] [(= ?w ?x)]", "2.5", "[2]"),
+        ("?x", "[?o :order/weight ?w] [(< ?w ?x)]", "1.2", "[1]"),
     ];
     assert_orders(&shop(), &cases);
 }

@@ -22,6 +22,16 @@ fn a_variable_that_was_meant_to_join_is_rejected() {
         (&orders("?x", "«[?o :order/depot ?depot]"), "7", "mean ?x?"),
         (&orders("?x", "(given ?x «[?o :order/depot ?depot])"), "7", "mean ?x?"),
         (&orders("?x", "(not-join [?o] «[?o :order/depot ?x])"), "7", "add ?x to"),
+        (
+            "[:find ?c :where [?c :customer/name] (not-join [?c] «[?o :order/customer ?buyer])]",
+            "",
+            "mean ?c?",
+        ),
+        (
+            "[:find ?c :where [?c :customer/name] (or-join [?c] «[?o :order/customer ?buyer] [?c :customer/zip])]",
+            "",
+            "mean ?c?",
+        ),
         ("[:find (count ?c) (count ?o) :where [?c :customer/name] «[?o :order/number]]", "", "of its own"),
         ("[:find ?n ?y :where [?a :customer/name ?n] «[?b :customer/city ?y]]", "", "same variable"),
         (

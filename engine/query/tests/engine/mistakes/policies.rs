@@ -88,3 +88,20 @@ fn a_misspelt_ident_in_a_claim_grants_nothing() {
         );
     }
 }
+
+#[test]
+fn a_policy_hides_a_row_whose_value_has_another_type_than_the_one_that_it_excludes() {
+    let db = commit(&shop(), "[{:db/ident :h/differs? :db/fn {:params [?a ?b] :where [[(!= ?a ?b)]]}}]");
+    for (clauses, expected) in [
+        ("[?e :order/status ?s] [(h/differs? ?s :status/cancelled)]", "[1 3]"),
+        ("[?e :order/price ?p] [(h/differs? ?p 9)]", "[1 3]"),
+        ("[?e :order/number] [(get-else $ ?e :order/price 0) ?p] [(!= ?p 9)]", "[1 3 4]"),
+        ("[?e :order/price ?p] [(!= (max ?p 0) 9)]", "[1 3]"),
+        ("[?e :order/status ?s] [(distinct? ?s :status/cancelled)]", "[1 3]"),
+        ("[?e :order/status ?s] (not [(some #{:status/cancelled} (vector ?s))])", "[1 3]"),
+        ("[?e :order/status ?s] [(q [:find ?x . :in ?x :where [(!= ?x :status/cancelled)]] ?s)]", "[]"),
+    ] {
+        let db = commit(&db, &format!("[{{:db/ident :p/read? :db/fn {{:params [?e] :where [{clauses}]}}}}]"));
+        assert_eq!(visible(&db, "(p/read? ?e)", "{}").unwrap(), expected, "{clauses}");
+    }
+}

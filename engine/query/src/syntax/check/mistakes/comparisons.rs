@@ -2,13 +2,16 @@
 //!
 //! A literal is converted or rejected. An identifier that is compared with a reference is resolved when the query runs,
 //! because databases that share a prepared query can give an ident different ids. [`operands`] has the comparisons of
-//! functions.
+//! functions, [`collections`] those of their elements, and [`mixed`] those whose types only a row reveals.
 
+mod collections;
+mod mixed;
 mod operands;
 
 use annals_db::schema::TupleKind;
 use annals_db::{Attribute, ValueType};
 use annals_edn::{Code, Edn, Error, Keyword, Node, Span};
+use rustc_hash::FxHashMap;
 
 use super::Expectations;
 use super::conversion::{Conversion, convert, incomparable};
@@ -18,7 +21,8 @@ use super::types::{Relation, Types};
 use super::usage::{Expected, LiteralTest, Subject, Usages, Use};
 use crate::functions::Function;
 use crate::syntax::ast::{
-    Arg, Binding, Call, Clause, ConstId, Pattern, RuleCall, SourceId, Term, VarId, visit_clauses, visit_vars,
+    Arg, Binding, Call, Clause, ConstId, Input, Pattern, RuleCall, SourceId, Term, VarId, visit_clauses,
+    visit_vars,
 };
 use crate::values::variable::VarSet;
 
@@ -39,6 +43,12 @@ struct Checker<'i, 'q> {
     rule_constants: Vec<(ConstId, Vec<(VarId, bool)>)>,
     /// the variables that `entity` binds, each with its database
     entity_maps: Vec<(VarId, SourceId)>,
+    /// the call that binds a variable; `None` if there are several
+    binders: FxHashMap<VarId, Option<(&'q Call, &'q Binding)>>,
+    /// the variables that hold the values of a data source
+    stored: VarSet,
+    /// the variables of collections and relations, each with a number for its binding form
+    repeated: FxHashMap<VarId, VarId>,
 }
 
 /// Returns the changes that the query needs, and the tests that remain.
@@ -50,7 +60,15 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
         literals: Vec::new(),
         rule_constants: Vec::new(),
         entity_maps: Vec::new(),
+        binders: FxHashMap::default(),
+        stored: VarSet::default(),
+        repeated: FxHashMap::default(),
     };
+    for input in &inference.query.inputs {
+        if let Input::Binding(binding, _) = input {
+            checker.survey_binding(binding);
+        }
+    }
     for (clauses, caller) in inference.bodies() {
         visit_clauses(clauses, &mut |clause| checker.survey(clause, caller));
     }
@@ -65,13 +83,33 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
 
 impl<'q> Checker<'_, 'q> {
     /// Notes what must be known about a variable before any of its clauses is checked.
-    fn survey(&mut self, clause: &Clause, caller: Option<SourceId>) {
+    fn survey(&mut self, clause: &'q Clause, caller: Option<SourceId>) {
+        match clause {
+            Clause::Pattern(_) => visit_vars(clause, &mut |var| self.stored.extend([var])),
+            Clause::Function(call, binding) => {
+                self.survey_binding(binding);
+                for var in binding.vars() {
+                    self.binders.entry(var).and_modify(|it| *it = None).or_insert(Some((call, binding)));
+                }
+                if matches!(call.function, Function::GetElse | Function::GetSome | Function::TxData) {
+                    self.stored.extend(binding.vars());
+                }
+            }
+            _ => {}
+        }
         let (Clause::Predicate(call) | Clause::Function(call, _)) = clause else { return };
         if TYPE_TESTS.contains(&call.function.name()) {
             self.usages.type_tested.join(&VarSet::from_iter(call.vars()));
         }
         if let Clause::Function(Call { function: Function::Entity, .. }, Binding::Scalar(var)) = clause {
             self.entity_maps.extend(self.database(call, caller).map(|source| (*var, source)));
+        }
+    }
+
+    fn survey_binding(&mut self, binding: &Binding) {
+        if let (Binding::Collection(_) | Binding::Relation(_), Some(first)) = (binding, binding.vars().next())
+        {
+            self.repeated.extend(binding.vars().map(|var| (var, first)));
         }
     }
 
@@ -241,7 +279,7 @@ impl<'q> Checker<'_, 'q> {
         let literal =
             |at: usize| if let Arg::Const(id) = call.args[at] { Some(self.constant(id)) } else { None };
         match (call.function, call.function.name()) {
-            (Function::Equal | Function::NotEqual, _) => return self.equality(site),
+            (_, "=" | "not=" | "distinct?" | ".equals") => return self.equality(site),
             (Function::Compare(_), _) | (_, "compare") => return self.order(site),
             (Function::Query, _) => return self.subquery(call, scope),
             (Function::Missing | Function::GetElse | Function::GetSome, _) => return self.read(call, scope),
@@ -252,6 +290,9 @@ impl<'q> Checker<'_, 'q> {
             (_, "get") if literal(0).is_some_and(|form| Types::of_form(form) == Types::KEYED) => {
                 call.vars().for_each(|var| self.usages.add_open_use(var));
                 return self.membership(site);
+            }
+            (_, "some" | "every?" | "not-any?" | "not-every?" | "filter" | "remove" | "keep") => {
+                self.set_as_predicate(site)?;
             }
             (_, "get" | "contains?") => self.entity_key(call),
             (_, "nil?") if !is_bound => self.nil_test(call, scope, siblings)?,

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use annals_db::identify::{MAX_DECIMAL_DIGITS, free_literal, show};
 use annals_db::{ValueType, intended_literal};
 use annals_edn::reader::parse_uuid;
-use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, instant, is_name};
+use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, is_name};
 use bigdecimal::{BigDecimal, ToPrimitive};
 
 use super::types::{Relation, Types};
+use crate::functions::by_value::spelled_instant;
 
 /// What a literal needs in order to be compared with values of some types.
 pub(super) enum Conversion {
@@ -43,6 +44,13 @@ pub(crate) fn incomparable(subject: impl Display, types: Types, form: &Edn) -> E
         .hint(hint(types, form))
 }
 
+/// Whether `types` are only floats, and `form` is a double that no float equals.
+#[inline]
+pub(crate) fn equals_no_float(form: &Edn, types: Types) -> bool {
+    types == ValueType::Float.into()
+        && matches!(form.node, Node::Double(x) if x.is_finite() && f64::from(x as f32) != x)
+}
+
 fn hint(types: Types, form: &Edn) -> String {
     let symbol = form.as_symbol().map_or("", Symbol::as_str);
     if form.is_nil() || symbol.eq_ignore_ascii_case("null") {
@@ -52,6 +60,11 @@ fn hint(types: Types, form: &Edn) -> String {
     }
     if symbol.starts_with(['<', '>', '=', '!']) {
         return format!("bind the value to a variable, and compare it: [({symbol} ?x …)]");
+    }
+    if let Some(double) = number(form, ValueType::Double, Relation::Equality)
+        && equals_no_float(&double, types)
+    {
+        return format!("write #float {double}");
     }
     let intended = types.stored().find_map(|ty| intended_literal(ty, form));
     match (&form.node, intended) {
@@ -101,10 +114,7 @@ fn converted(form: &Edn, ty: ValueType, relation: Relation) -> Option<Edn> {
         ValueType::Boolean => text.to_ascii_lowercase().parse().ok().map(Edn::bool),
         ValueType::Keyword => keyword(text).map(|name| Edn::keyword(name.shared().clone())),
         ValueType::Symbol => keyword(text).map(|name| Edn::symbol(name.shared().clone())),
-        ValueType::Instant => {
-            let relaxed = text.to_ascii_uppercase().replacen(' ', "T", 1);
-            instant::parse(&relaxed).ok().map(Edn::instant)
-        }
+        ValueType::Instant => spelled_instant(text).map(Edn::instant),
         ValueType::Uuid => uuid(text).map(Edn::uuid),
         ValueType::Uri | ValueType::Bytes => {
             Some(Edn::tagged(ty.name(), form.clone())).filter(|tagged| free_literal(tagged).is_some())

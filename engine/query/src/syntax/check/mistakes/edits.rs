@@ -14,6 +14,8 @@ pub(super) struct Edits {
     constants: FxHashMap<ConstId, Edn>,
     /// by the address of a call, which unlike its number is unique
     arguments: FxHashMap<*const Call, Vec<(usize, Adaptation)>>,
+    /// the functions that replace those of calls
+    functions: FxHashMap<*const Call, Function>,
     departures: Vec<Departure>,
 }
 
@@ -54,6 +56,15 @@ impl Edits {
         self.depart(message, call.at.0);
     }
 
+    /// Makes `call` a call of `function`, which compares by value.
+    pub(super) fn compare_by_value(&mut self, call: &Call, function: Function) {
+        if self.functions.insert(call, function).is_none() {
+            let message =
+                format!("{} now compares values of different types by their meaning", function.name());
+            self.depart(message, call.at.0);
+        }
+    }
+
     pub(super) fn apply(mut self, query: &mut Query, departures: &mut Vec<Departure>) {
         departures.append(&mut self.departures);
         for (id, form) in self.constants.drain() {
@@ -64,7 +75,11 @@ impl Edits {
         for clauses in std::iter::once(clauses).chain(branches.map(|branch| &mut branch.clauses)) {
             self.apply_to(clauses, vars);
         }
-        assert!(self.arguments.is_empty(), "no call has moved since its edit was recorded");
+        assert!(self.is_applied(), "no call has moved since its edit was recorded");
+    }
+
+    fn is_applied(&self) -> bool {
+        self.arguments.is_empty() && self.functions.is_empty()
     }
 
     fn depart(&mut self, message: String, span: Span) {
@@ -73,7 +88,7 @@ impl Edits {
 
     /// Puts the clauses that adapt the arguments of a call in front of it.
     fn apply_to(&mut self, clauses: &mut Vec<Clause>, vars: &mut Vec<Var>) {
-        if self.arguments.is_empty() {
+        if self.is_applied() {
             return;
         }
         let mut added: Vec<Vec<Clause>> = Vec::with_capacity(clauses.len());
@@ -83,6 +98,7 @@ impl Edits {
                 added.push(Vec::new());
                 continue;
             };
+            call.function = self.functions.remove(&std::ptr::from_ref(call)).unwrap_or(call.function);
             let adaptations = self.arguments.remove(&std::ptr::from_ref(call)).unwrap_or_default();
             added.push(adaptations.into_iter().map(|(at, it)| it.insert(call, at, vars)).collect());
         }

@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use super::inference::Inference;
 use super::spelling::{Spellings, is_typo};
 use super::types::{Relation, Types};
-use crate::syntax::ast::{Binding, Clause, Input, Query, Term, VarId, visit_clauses, visit_vars};
+use crate::syntax::ast::{Binding, Clause, Input, Not, Or, Query, Term, VarId, visit_clauses, visit_vars};
 use crate::syntax::check::InputShape;
 use crate::values::variable::VarSet;
 
@@ -137,11 +137,38 @@ impl<'q> Joins<'_, 'q> {
         clauses.iter().for_each(|clause| visit_vars(clause, &mut |var| visible.extend([var])));
         for clause in clauses {
             clause.bodies().iter().try_for_each(|body| self.names(body, &visible))?;
+            self.declared_variables(clause)?;
             if clause.bodies().is_empty() {
                 let neighbors = variables(clause);
                 let checked =
                     neighbors.iter().try_for_each(|var| self.lookalikes(*var, &neighbors, &visible));
                 checked.map_err(|error| error.at(clause.span()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects a variable that matches anything in a body that ignores a join variable. A branch of an `or` can be
+    /// about some of them only, so it must ignore all.
+    fn declared_variables(&self, clause: &Clause) -> Result<(), Error> {
+        let (Clause::Not(Not { join, .. }) | Clause::Or(Or { join, .. })) = clause else { return Ok(()) };
+        for body in clause.bodies() {
+            let used: VarSet = body.iter().flat_map(variables).collect();
+            let unused = Vec::from_iter(join.iter().copied().filter(|var| !used.has(*var)));
+            if matches!(clause, Clause::Or(_)) && unused.len() < join.len() {
+                continue;
+            }
+            for pattern in body {
+                let Clause::Pattern(pattern) = pattern else { continue };
+                let singles = [pattern.v(), pattern.e()].map(|term| self.occurrences.single(term));
+                for var in singles.into_iter().flatten() {
+                    if let Some(meant) = unused.iter().find(|meant| self.may_join(var, **meant)) {
+                        let (name, meant) = (self.name(var), self.name(*meant));
+                        let message =
+                            format!("the join variable {meant} is not used, and {name} matches anything");
+                        return Err(unjoined(message, replacement_hint(name, meant)).at(pattern.at.0));
+                    }
+                }
             }
         }
         Ok(())

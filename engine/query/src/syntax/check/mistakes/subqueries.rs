@@ -9,9 +9,9 @@ use super::inference::{Inference, Scope};
 use super::types::{Kind, Types};
 use super::usage::InputTest;
 use super::{comparisons, results};
-use crate::functions::Function;
+use crate::functions::{Aggregate, Function};
 use crate::syntax::ast::{
-    Arg, Binding, Clause, ConstId, FindElem, FindShape, Input, Query, SourceId, visit_clauses,
+    Arg, Binding, Clause, ConstId, FindElem, FindShape, Input, Query, SourceId, VarId, visit_clauses,
 };
 use crate::syntax::check::{InputShape, arguments, calls, components, scopes};
 use crate::syntax::parse::parse;
@@ -21,6 +21,8 @@ pub(super) struct Subquery {
     shape: FindShape,
     /// empty if its rows are maps
     columns: Vec<Kind>,
+    /// for each column that is a collection of values, their kind
+    members: Vec<Option<Kind>>,
     pub tests: Vec<InputTest>,
 }
 
@@ -52,6 +54,18 @@ impl Subquery {
         }
     }
 
+    /// The kind of the elements of `var`, if `binding` binds it to a collection.
+    pub(super) fn members(&self, binding: &Binding, var: VarId) -> Option<Kind> {
+        match (self.shape, binding) {
+            (FindShape::Collection, Binding::Scalar(_)) => self.columns.first().copied(),
+            (FindShape::Scalar, Binding::Scalar(_)) => *self.members.first()?,
+            (FindShape::Tuple, Binding::Tuple(slots)) | (FindShape::Relation, Binding::Relation(slots)) => {
+                *self.members.get(slots.iter().position(|slot| *slot == Some(var))?)?
+            }
+            _ => None,
+        }
+    }
+
     fn of(outer: &Inference<'_>, form: &Edn, args: &[Arg], caller: Option<SourceId>) -> Option<Subquery> {
         let database =
             |arg: &Arg| if let Arg::Source(source) = arg { outer.database(*source, caller) } else { None };
@@ -70,9 +84,10 @@ impl Subquery {
         tests.iter_mut().flat_map(|test| &mut test.expected).for_each(|it| it.map_source(outer_source));
         let scope = inference.walk_query(&mut |_, _, _| Ok(())).ok()?;
         let elements = if query.return_map.is_some() { &[] } else { &query.find.elements[..] };
-        let columns = elements.iter().map(|element| column(element, &scope));
-        let columns = columns.map(|kind| Kind { source: kind.source.map(outer_source), ..kind }).collect();
-        Some(Subquery { shape: query.find.shape, columns, tests })
+        let outside = |kind: Kind| Kind { source: kind.source.map(outer_source), ..kind };
+        let columns = elements.iter().map(|element| outside(column(element, &scope))).collect();
+        let members = elements.iter().map(|element| members(element, &scope).map(outside)).collect();
+        Some(Subquery { shape: query.find.shape, columns, members, tests })
     }
 }
 
@@ -98,4 +113,10 @@ fn column(element: &FindElem, scope: &Scope<'_>) -> Kind {
         FindElem::Aggregate { aggregate, var, .. } => results::of_aggregate(*aggregate, scope.copy(*var)),
         FindElem::Pull { .. } => Kind::of(Types::OTHER),
     }
+}
+
+fn members(element: &FindElem, scope: &Scope<'_>) -> Option<Kind> {
+    use Aggregate::{Distinct, MaxN, MinN, RandN, Sample};
+    let FindElem::Aggregate { aggregate, var, .. } = element else { return None };
+    matches!(aggregate, Distinct | MinN(_) | MaxN(_) | RandN(_) | Sample(_)).then(|| scope.copy(*var))
 }

@@ -97,6 +97,12 @@ impl Types {
         self.0 & !other.0 == 0
     }
 
+    /// How many of the three kinds of numbers they include. `=` tells these apart.
+    pub(super) fn number_kinds(self) -> usize {
+        let kinds = [Types::INTEGERS, Types::FLOATS, ValueType::BigDec.into()];
+        kinds.into_iter().filter(|kind| self.meets(*kind)).count()
+    }
+
     /// The stored types among them.
     pub(super) fn stored(self) -> impl Iterator<Item = ValueType> {
         ValueType::ALL.into_iter().filter(move |ty| self.has(*ty))

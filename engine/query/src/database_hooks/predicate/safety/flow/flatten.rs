@@ -190,9 +190,8 @@ impl Flattener<'_> {
     fn selects_attribute(&mut self, clause: &Clause, scope: &mut Scope<'_>) -> bool {
         let mut vars = Vec::new();
         match clause {
-            Clause::Not(_)
-            | Clause::Function(..)
-            | Clause::Predicate(Call { function: Function::NotEqual, .. }) => {}
+            Clause::Not(_) | Clause::Function(..) => {}
+            Clause::Predicate(call) if matches!(call.function.name(), "not=" | "distinct?") => {}
             Clause::Pattern(pattern) if !matches!(pattern.v(), Term::Const(_)) => {
                 // A parameter can hold the name.
                 let is_known =

@@ -3,8 +3,8 @@
 use annals_db::ValueType;
 use annals_edn::{Edn, Error, Node};
 
+use super::mixed::add_other_numbers;
 use super::{Checker, mismatch};
-use crate::functions::Function;
 use crate::syntax::ast::{Arg, Call, Clause, ConstId, Query, SourceId, VarId};
 use crate::syntax::check::mistakes::conversion::{Conversion, convert, incomparable, keyword};
 use crate::syntax::check::mistakes::edits::Adaptation;
@@ -23,12 +23,12 @@ pub(super) struct Site<'s, 'q> {
 
 /// The variable that another operand is compared with.
 #[derive(Clone, Copy)]
-struct Target {
-    var: VarId,
-    kind: Kind,
-    relation: Relation,
+pub(super) struct Target {
+    pub var: VarId,
+    pub kind: Kind,
+    pub relation: Relation,
     /// Whether a literal of another type is left as it is, because it is meant for another caller or as a default.
-    is_lenient: bool,
+    pub is_lenient: bool,
 }
 
 impl<'q> Checker<'_, 'q> {
@@ -48,15 +48,21 @@ impl<'q> Checker<'_, 'q> {
             Arg::Var(collection) => {
                 self.entity_key(site.call);
                 self.variable_collection(site, collection, target);
-                Ok(())
+                self.key_among_references(site, collection)
             }
             Arg::Source(_) => Ok(()),
         }
     }
 
     fn compare_neighbors(&mut self, site: Site<'_, 'q>, relation: Relation) -> Result<(), Error> {
-        for right in 1..site.call.args.len() {
-            for (own, other) in [(right - 1, right), (right, right - 1)] {
+        let args = &site.call.args;
+        // Constants that are not next to a variable must get the same form as those that are.
+        let first = args.iter().position(|arg| matches!(arg, Arg::Var(_)));
+        let distant = (0..args.len()).filter_map(|at| Some((first.filter(|it| it.abs_diff(at) > 1)?, at)));
+        for (left, right) in (1..args.len()).map(|right| (right - 1, right)).chain(distant) {
+            self.mixed_operands(site, (left, right), relation);
+            for (own, other) in [(left, right), (right, left)] {
+                self.tuple_elements(site, (own, other), relation)?;
                 let Some(target) = self.target(site, own, relation) else { continue };
                 match site.call.args[other] {
                     Arg::Var(var) => self.variable(site, other, var, target)?,
@@ -68,7 +74,7 @@ impl<'q> Checker<'_, 'q> {
         Ok(())
     }
 
-    fn target(&self, site: Site<'_, 'q>, position: usize, relation: Relation) -> Option<Target> {
+    pub(super) fn target(&self, site: Site<'_, 'q>, position: usize, relation: Relation) -> Option<Target> {
         let Arg::Var(var) = site.call.args[position] else { return None };
         let kind = self.kind(site, var);
         let is_generic = kind.is_inherited && site.scope.is_alternative;
@@ -82,7 +88,7 @@ impl<'q> Checker<'_, 'q> {
     }
 
     /// Compares `var`, which is the argument at `position`, with `target`.
-    fn variable(
+    pub(super) fn variable(
         &mut self,
         site: Site<'_, 'q>,
         position: usize,
@@ -122,7 +128,7 @@ impl<'q> Checker<'_, 'q> {
     }
 
     /// Compares `target` with the constant `id`. `positions` are those of both among the arguments.
-    fn literal(
+    pub(super) fn literal(
         &mut self,
         site: Site<'_, 'q>,
         positions: (usize, usize),
@@ -131,7 +137,7 @@ impl<'q> Checker<'_, 'q> {
     ) -> Result<(), Error> {
         let written = self.constant(id);
         // It is a common way to say that there is a value, and gives that result.
-        if written.is_nil() && site.call.function == Function::NotEqual {
+        if written.is_nil() && matches!(site.call.function.name(), "not=" | "distinct?" | ".equals") {
             return Ok(());
         }
         let converted = self.element(site, written, target)?;
@@ -143,7 +149,7 @@ impl<'q> Checker<'_, 'q> {
         Ok(())
     }
 
-    fn literal_collection(
+    pub(super) fn literal_collection(
         &mut self,
         site: Site<'_, 'q>,
         id: ConstId,
@@ -169,6 +175,7 @@ impl<'q> Checker<'_, 'q> {
                     is_changed = true;
                 }
             }
+            is_changed |= add_other_numbers(&mut form, key.kind.types());
             self.resolve_literals(site, (1, 0), &keys(&form).unwrap_or_default(), key);
         }
         if is_changed {
@@ -209,7 +216,12 @@ impl<'q> Checker<'_, 'q> {
     }
 
     /// Checks one literal that is compared with `target`. Returns what replaces it, if anything does.
-    fn element(&mut self, site: Site<'_, 'q>, form: &Edn, target: Target) -> Result<Option<Edn>, Error> {
+    pub(super) fn element(
+        &mut self,
+        site: Site<'_, 'q>,
+        form: &Edn,
+        target: Target,
+    ) -> Result<Option<Edn>, Error> {
         let own = match target.relation {
             Relation::Equality => Use::Constant(form.clone()),
             Relation::Order => Use::Typed(Types::of_form(form), Relation::Order),
@@ -292,14 +304,21 @@ impl<'q> Checker<'_, 'q> {
         is_identifier.then_some(source)
     }
 
-    /// A reference that an input brings is taken for one of the first database.
-    fn likely_database(&self, site: Site<'_, 'q>, target: Target) -> Option<SourceId> {
-        let mut sources = (0..self.inference.query.sources.len() as u16).map(SourceId);
-        let first = sources.find(|source| self.inference.schema(*source).is_some());
-        target.kind.source.or(site.scope.caller).or(first)
+    pub(super) fn has_database(&self) -> bool {
+        self.first_database().is_some()
     }
 
-    fn resolve_like(&mut self, site: Site<'_, 'q>, position: usize, target: Target) {
+    fn first_database(&self) -> Option<SourceId> {
+        let mut sources = (0..self.inference.query.sources.len() as u16).map(SourceId);
+        sources.find(|source| self.inference.schema(*source).is_some())
+    }
+
+    /// A reference that an input brings is taken for one of the first database.
+    fn likely_database(&self, site: Site<'_, 'q>, target: Target) -> Option<SourceId> {
+        target.kind.source.or(site.scope.caller).or_else(|| self.first_database())
+    }
+
+    pub(super) fn resolve_like(&mut self, site: Site<'_, 'q>, position: usize, target: Target) {
         if let Some(source) = self.likely_database(site, target) {
             self.resolve(site, position, source, Some(target.var));
         }
