@@ -348,6 +348,6 @@ fn a_policy_checks_the_types_of_claims_in_nested_calls() {
     for clauses in
         ["[(nil? (get ?claim ?c))]", "[(q [:find (max (inc ?c)) . :in ?c] ?c) ?m] [(<= ?m ?claim)]"]
     {
-        assert_eq!(visible(clauses, "3"), Code::InvalidView.as_str(), "{clauses}");
+        assert_eq!(visible(clauses, "3"), Code::PolicyDenied.as_str(), "{clauses}");
     }
 }
