@@ -100,7 +100,7 @@ fn schema_files_and_exports_carry_the_rules() {
         let count = || folder.ok(&["query", copy, "[:find (count ?n) . :where [?n :note/user]]"]);
         assert_eq!(count().trim(), "1");
         folder.transact(copy, "[[:db/retractEntity [:user/key 1]]]");
-        assert_eq!(count().trim(), "nil");
+        assert_eq!(count().trim(), "0");
     }
     folder.write(
         "schema.edn",

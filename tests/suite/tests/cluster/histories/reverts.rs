@@ -194,7 +194,7 @@ fn a_file_is_imported_again_after_its_import_is_reverted() {
             cli.ok(&format!("import {database} items.csv --namespace items --yes"));
             assert_eq!(count(), "12000");
             cli.ok(&format!("revert {database} --from 1 --to {} --yes", latest_t(cli, database) + 1));
-            assert_eq!(count(), "nil");
+            assert_eq!(count(), "0");
         }
     }
 }
