@@ -135,7 +135,7 @@ fn with_callers(
 
 /// A predicate passes only if it returns `true`.
 pub fn fails(predicate: &Edn, argument: &str) -> String {
-    format!("(not-join [{argument}] [({predicate} {argument}) ?result] [(= ?result true)])")
+    format!("(not-join [{argument}] [({predicate} {argument}) ?result] [(true? ?result)])")
 }
 
 /// The clause that `?e` has an attribute. It has a composite once that is backfilled.

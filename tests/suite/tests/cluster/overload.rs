@@ -161,7 +161,8 @@ async fn a_large_result_is_complete_after_small_ones_of_the_same_query() {
 async fn runaway_queries(folder: &Folder) {
     let (ann, memory) = (User::new(folder, "ann"), Code::MemoryBudgetExceeded);
     let endless = "[[(up ?z ?n) [(ground 0) ?z] [_ :item/key ?n]] [(up ?z ?n) (up ?z ?m) [(+ ?m 2000) ?n]]]";
-    ann.exceeds("[:find (count ?n) :in $ % :where (up 0 ?n)]", &[endless], memory, "quotas.memory").await;
+    ann.exceeds("[:find (count-distinct ?n) :in $ % :where (up 0 ?n)]", &[endless], memory, "quotas.memory")
+        .await;
     let nested = (0..15).fold("[:item/key]".to_owned(), |inner, _| format!("[{{:item/link {inner}}}]"));
     for pattern in ["[{:item/link ...}]", &nested] {
         let pull = format!("[:find (pull ?e {pattern}) :where [?e :item/key 0]]");

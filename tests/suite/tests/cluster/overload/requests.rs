@@ -94,7 +94,7 @@ async fn concurrent_large_requests_take_turns() {
     let mut responses = JoinSet::new();
     for number in 0..8 {
         let query = format!(
-            "[:find (count ?x) . :where [(ground [{}]) [[?x]]]]",
+            "[:find (count-distinct ?x) . :where [(ground [{}]) [[?x]]]]",
             format!("[{number}]").repeat(100_000)
         );
         let web = web.clone();
@@ -146,7 +146,7 @@ async fn distinct_queries_do_not_fill_the_memory() {
     let folder = Folder::empty();
     let (server, web) = start(&folder).await;
     // Each text is prepared with four sets of rules.
-    let (query, constants) = ("[:find (count ?x) . :in % :where (rule ?x)]", "[1]".repeat(20_000));
+    let (query, constants) = ("[:find (count-distinct ?x) . :in % :where (rule ?x)]", "[1]".repeat(20_000));
     for number in 0..40 {
         let query = format!("{query}{}", " ".repeat(number / 4));
         let rules = format!("[[(rule ?x) [(ground [[{number}] {constants}]) [[?x]]]]]");

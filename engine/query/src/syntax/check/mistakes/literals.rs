@@ -1,9 +1,10 @@
-//! Rejects literals that cannot do what they seem to: a nil that is bound, and a collection with a variable in it.
+//! Rejects literals that cannot do what they seem to: a nil that is bound, a collection with a variable in it, and an
+//! operator in a pattern.
 
 use annals_edn::{Code, Edn, Error, Node};
 
 use super::inference::{Inference, Scope};
-use crate::syntax::ast::{Arg, Binding, Clause, Query, Term};
+use crate::syntax::ast::{Arg, Binding, Clause, Pattern, Query, Term};
 use crate::syntax::parse::variable;
 
 pub(super) fn check(inference: &Inference<'_>, scope: &Scope<'_>, clause: &Clause) -> Result<(), Error> {
@@ -11,6 +12,7 @@ pub(super) fn check(inference: &Inference<'_>, scope: &Scope<'_>, clause: &Claus
     match clause {
         // A collection of tuples can have any symbols as data.
         Clause::Pattern(pattern) if inference.database(pattern.source, scope.caller).is_some() => {
+            check_operator(query, pattern)?;
             check_terms(query, &pattern.terms)
         }
         Clause::Rule(call) => check_terms(query, &call.args),
@@ -25,6 +27,19 @@ pub(super) fn check(inference: &Inference<'_>, scope: &Scope<'_>, clause: &Claus
             );
             let message = "binding nil drops the row, so this clause never matches";
             Err(Error::new(Code::InvalidClause, message).at(call.at.0).hint(hint))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Rejects `[?x > 2]` as a comparison, before its variable is reported for not being an entity.
+fn check_operator(query: &Query, pattern: &Pattern) -> Result<(), Error> {
+    let Term::Const(id) = pattern.a() else { return Ok(()) };
+    match query.constant(id).as_symbol() {
+        Some(name) if name.as_str().starts_with(['<', '>', '=', '!']) => {
+            Err(Error::new(Code::InvalidClause, format!("{name} is not an attribute"))
+                .at(pattern.at.0)
+                .hint(format!("a comparison is a call, whose operator comes first: [({name} ?x ?y)]")))
         }
         _ => Ok(()),
     }
