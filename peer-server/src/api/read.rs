@@ -292,9 +292,7 @@ impl Api {
         let db = resolver.database(request.database.as_ref()).await?;
         let (Page { skip, limit, .. }, selector) = (context.window(), request.selector.clone());
         let dialect = caller.dialect();
-        let memory = self.workers.scheduler().limits(caller, self.limits).bytes;
-        let start =
-            move |job| index_pull::Walked::new(db, &request, (skip, limit), dialect, memory, job).map(boxed);
+        let start = move |job| index_pull::Walked::new(db, &request, (skip, limit), dialect, job).map(boxed);
         Ok(resolved(&context, resolver, token, ("index-pull", selector), Box::new(start)))
     }
 

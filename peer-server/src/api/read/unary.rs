@@ -78,10 +78,9 @@ impl Api {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let (pattern, max_bytes) = (request.pattern.clone(), limit(request.answer_bytes));
         let (plans, dialect) = (self.plans.clone(), caller.dialect());
-        let memory = self.workers.scheduler().limits(caller, self.limits).bytes;
         let work = move |db: &Db, job: &Job, token: NextToken| {
             let parsed = plans.pattern(&request.pattern, dialect);
-            let values = cursor::query::pull(db, &request, parsed, memory, job)?;
+            let values = cursor::query::pull(db, &request, parsed, job)?;
             let ((incarnation, basis_t), transaction_token) = (basis(db), token.issue()?);
             Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token })
         };

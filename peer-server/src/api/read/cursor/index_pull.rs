@@ -19,8 +19,6 @@ pub struct Walked {
     db: Db,
     asked: IndexPull,
     selector: Texts,
-    /// The memory limit of one batch.
-    max_bytes: usize,
     job: Job,
 }
 
@@ -34,7 +32,6 @@ impl Walked {
         request: &v1::IndexPullRequest,
         (skip, limit): (u64, Option<u64>),
         dialect: Dialect,
-        max_bytes: usize,
         job: Job,
     ) -> Result<Walked> {
         let index = match request.index() {
@@ -58,7 +55,7 @@ impl Walked {
         let count = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let asked =
             IndexPull { reverse: request.reverse, offset: count(skip), limit: limit.map(count), ..asked };
-        Ok(Walked { db, asked, selector: main, max_bytes, job })
+        Ok(Walked { db, asked, selector: main, job })
     }
 }
 
@@ -68,10 +65,8 @@ impl Producer for Walked {
     }
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {
-        let mut pull = Pull::new(&self.db, &self.asked.selector)?
-            .limited_to(self.max_bytes)
-            .cancelled_by(self.job.flag())
-            .governed_by(&self.job);
+        let mut pull =
+            Pull::new(&self.db, &self.asked.selector)?.cancelled_by(self.job.flag()).governed_by(&self.job);
         let mut walk = self.asked.walk(&self.db)?;
         let mut chunks = Chunks::new(u64::MAX, self.db.is_restricted());
         loop {

@@ -316,7 +316,9 @@ impl Run {
 
     fn rows(&mut self, out: &mut dyn Sink) -> Result<String> {
         let ctx = self.budget.context(&self.job);
-        let mut shaper = Shaper::new(self.prepared.checked(), &self.arguments)?.within(&ctx);
+        // The job limits the memory of the pulls.
+        let shaper = Shaper::new(self.prepared.checked(), &self.arguments)?;
+        let mut shaper = shaper.cancelled_by(self.job.flag()).governed_by(&self.job);
         let mut rows =
             child_span!("plan").in_scope(|| self.prepared.run_from(&self.arguments, ctx, &self.position))?;
         match self.limit {
@@ -402,15 +404,13 @@ pub(crate) fn pull(
     db: &Db,
     request: &v1::PullRequest,
     parsed: Result<Arc<Pattern>>,
-    max_bytes: usize,
     job: &Job,
 ) -> Result<Vec<v1::Value>> {
     let main = Texts::new("pattern", &request.pattern);
     let pattern = &*parsed.map_err(|error| main.told(error))?;
     check_pattern(db, pattern, &request.pattern).map_err(|error| main.told(error))?;
     let (entities, texts) = entities(db, main, &request.entities, &request.entity_refs)?;
-    let pull = Pull::new(db, pattern)
-        .map(|pull| pull.limited_to(max_bytes).cancelled_by(job.flag()).governed_by(job));
+    let pull = Pull::new(db, pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
     let pulled =
         pull.and_then(|mut pull| pull.run_identified(&entities)).map_err(|error| texts.told(error))?;
     Ok(pulled.iter().map(from_edn).collect())

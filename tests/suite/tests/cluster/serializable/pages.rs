@@ -15,7 +15,7 @@ const JOBS: &str = "[
 const QUERIES: [&str; 10] = [
     "[:find ?j ?at :where [?j :job/at ?at] :order-by ?at :limit 1]",
     "[:find ?j :with ?at :where [?j :job/at ?at] :order-by ?at :offset 1 :limit 2]",
-    "[:find [?id ?at] :where [?j :job/at ?at] [?j :job/id ?id] :order-by ?at]",
+    "[:find [?id ?at] :where [?j :job/at ?at] [?j :job/id ?id] :order-by ?at :limit 1]",
     "[:find (pull ?j [:job/id]) ?at :where [?j :job/state :queued] [?j :job/at ?at] :order-by ?at :limit 2]",
     "[:find ?j ?at :in $ ?state :where [?j :job/state ?state] [?j :job/at ?at] :order-by ?at :limit 1]",
     "[:find ?j ?x :where [?j :job/negated ?x] [?j :job/state :queued] :order-by [?x :desc] :limit 2]",
