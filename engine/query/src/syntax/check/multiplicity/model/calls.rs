@@ -1,6 +1,8 @@
 //! What predicates, functions and rule calls add to a model.
 
-use rustc_hash::FxHashSet;
+use std::hash::BuildHasher;
+
+use rustc_hash::{FxBuildHasher, FxHashSet};
 
 use super::{Binder, Certainty, Origin, Place, RowModel};
 use crate::functions::{Function, search};
@@ -96,9 +98,11 @@ impl<'c> RowModel<'c> {
         match (call.function, &call.args[..]) {
             (Function::Fulltext | Function::TxIds | Function::TxData, _) => true,
             (Function::Ground, [Arg::Const(id)]) => {
-                let list = Datum::from_edn(self.query().constant(*id)).ok();
-                let elements = list.and_then(|list| list.items()).unwrap_or_default();
-                FxHashSet::from_iter(&elements).len() == elements.len()
+                // Only hashes are kept, because a literal can be large. A collision makes it a list, which is also right.
+                let mut seen = FxHashSet::default();
+                let elements = self.query().constant(*id).as_seq().unwrap_or_default();
+                let hash = |element| FxBuildHasher.hash_one(Datum::from_edn(element).ok());
+                elements.iter().all(|element| seen.insert(hash(element)))
             }
             (function, _) => DISTINCT.contains(&function.name()),
         }
