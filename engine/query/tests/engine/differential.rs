@@ -277,8 +277,15 @@ fn check_filter(seen: &Seen) {
         let said = [e.clone(), Datum::Value(Value::Ref(l)), long(1)];
         all.iter().any(|datom| datom[..3] == said)
     };
+    // The type of `?v` varies, so numbers are compared by value.
+    let is_two = |v: &Datum| match v.value() {
+        Some(Value::Double(x)) => *x == 2.0,
+        Some(Value::Float(x)) => *x == 2.0,
+        Some(Value::BigDec(x)) => **x == bigdecimal::BigDecimal::from(2),
+        _ => equal(v, &long(2)),
+    };
     let keeps = |datom: &[Datum; 5]| match *text {
-        "(not= ?v 2)" => !equal(&datom[2], &long(2)),
+        "(not= ?v 2)" => !is_two(&datom[2]),
         "f/added?" | "(= ?added true)" => datom[4] == Datum::bool(true),
         "f/quiet?" if whole.view().since.is_none() => !loud(&datom[0]),
         _ => true,
