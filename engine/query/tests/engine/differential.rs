@@ -281,7 +281,7 @@ fn check_filter(seen: &Seen) {
     let is_two = |v: &Datum| match v.value() {
         Some(Value::Double(x)) => *x == 2.0,
         Some(Value::Float(x)) => *x == 2.0,
-        Some(Value::BigDec(x)) => **x == bigdecimal::BigDecimal::from(2),
+        Some(Value::BigDec(x)) => **x == 2,
         _ => equal(v, &long(2)),
     };
     let keeps = |datom: &[Datum; 5]| match *text {
