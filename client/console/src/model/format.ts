@@ -21,7 +21,7 @@ export const shellWord = (text: string): string => `'${text.replaceAll("'", `'\\
 export const clip = (text: string, length: number): string =>
   text.length > length ? `${text.slice(0, length - 1)}…` : text;
 
-/** Whether a text contains another, ignoring case and accents. In a query, `sort-key` does the folding. */
+/** Whether one string contains another, ignoring case and accents. In a query, `sort-key` does the folding. */
 export const containsFolded = (text: string, part: string): boolean => fold(text).includes(fold(part));
 
 // Unlike lower case, upper case does not depend on the position of a letter in its word.

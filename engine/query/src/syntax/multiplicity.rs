@@ -8,7 +8,7 @@ use crate::syntax::ast::{FindElem, FindShape, Query, VarId};
 use crate::values::argument::Argument;
 use crate::values::datum::Datum;
 
-/// What validation is told about the rows of a query, and what it has decided about them.
+/// The inputs and the results of the validation that decides which rows of a query count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Multiplicity {
     /// The view of each input. One that is not listed has the default.

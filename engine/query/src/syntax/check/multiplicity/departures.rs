@@ -1,4 +1,4 @@
-//! The parts of a query whose results differ from those of 0.3.0, and the rejection of a text that has relied on these.
+//! The parts of a query whose results differ from those of 0.3.0, and the rejection of a query that relies on them.
 
 use annals_db::{Attribute, Cardinality, Schema, ValueType};
 use annals_edn::{Code, Error, Span};
