@@ -17,6 +17,7 @@ mod callee;
 mod collections;
 pub(crate) mod comparands;
 pub(crate) mod conditionals;
+pub(crate) mod conversion;
 mod database;
 mod decimals;
 mod format;

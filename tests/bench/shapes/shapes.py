@@ -20,23 +20,24 @@ BANDS = 1_000
 # Each shape has a query and its SQL. Both return one row of integers, so that no transfer is measured.
 SHAPES = {
     "lower-cased-key": (
-        """[:find (count ?o) (count-distinct ?c) :where [?c :customer/email ?email]
+        """[:find (count ?o) (count-distinct ?c) :with ?c :where [?c :customer/email ?email]
             (optional [?o :sale/email ?typed] [(clojure.string/lower-case ?typed) ?email])]""",
         "select count(s.id), count(distinct c.id) from customer c left join sale s on lower(s.email) = c.email",
     ),
     "bands": (
-        """[:find (count ?o) (sum ?rate) :where [?o :sale/amount ?amount]
+        """[:find (count ?o) (sum ?rate) :with ?b :where [?o :sale/amount ?amount]
             (optional [?b :band/low ?low] [?b :band/high ?high] [?b :band/rate ?rate]
                       [(<= ?low ?amount)] [(< ?amount ?high)])]""",
         "select count(*), sum(rate) from sale left join band on low <= amount and amount < high",
     ),
     "unindexed-range": (
-        """[:find (count ?o) (max ?rate) :where [?b :band/low ?low] [?b :band/high ?high] [?b :band/rate ?rate]
+        """[:find (count ?o) (max ?rate) :with ?b
+            :where [?b :band/low ?low] [?b :band/high ?high] [?b :band/rate ?rate]
             (optional [?o :sale/amount ?amount] [(<= ?low ?amount)] [(< ?amount ?high)])]""",
         "select count(s.id), max(rate) from band left join sale s on low <= amount and amount < high",
     ),
     "correlated-window": (
-        """[:find (count ?h) (sum ?best) :where [?h :shop/number ?shop]
+        """[:find (count ?h) (sum ?best) :with ?h :where [?h :shop/number ?shop]
             [(q [:find (max ?total) . :in $ ?shop
                  :where [?o :sale/shop ?shop] [?o :sale/amount ?amount] [?o :sale/id ?id]
                         [(over (sum ?amount) :order-by ?id :rows [-2 0]) ?total]] $ ?shop) ?best]]""",

@@ -2,8 +2,9 @@
 //! compared by value, and a string that meets an instant is read as one. Both also apply to the elements of tuples.
 
 use annals_db::Value;
-use annals_edn::{Code, Error, instant};
+use annals_edn::{Code, Error};
 
+use super::conversion::spelled_instant;
 use super::{CallResult, Comparison};
 use crate::values::compare::{equal, same_number};
 use crate::values::datum::{Datum, show};
@@ -14,7 +15,7 @@ use crate::values::number::Number;
 pub(crate) enum Idents {
     /// They differ, because an ident has been resolved before.
     Resolved,
-    /// The call fails, because the query has no database in which to resolve an ident.
+    /// The call fails, because the query has no database, or because both operands come from rows.
     Unresolved,
 }
 
@@ -59,7 +60,7 @@ fn are_equal(x: &Datum, y: &Datum, idents: Idents) -> Result<bool, Error> {
                 format!("an entity id cannot be compared with {name} here"),
             )
             .with("value", name)
-            .hint("an ident is resolved in a database, so pass $ to the subquery"))
+            .hint("resolve the ident first with (entid $ ?x); in a subquery, it is enough to pass $"))
         }
         (Value::Instant(time), Value::String(text)) | (Value::String(text), Value::Instant(time)) => {
             Ok(spelled_instant(text) == Some(*time))
@@ -98,11 +99,22 @@ fn read_like(datum: &Datum, other: &Datum) -> CallResult {
             };
             Ok(Datum::vector(slots.iter().enumerate().map(slot).collect::<Result<_, _>>()?))
         }
+        (Some(Value::Tuple(slots)), Some(_)) if matches!(slots.first(), Some(Some(Value::Symbol(_)))) => {
+            let message = format!("{} is a list, which cannot be compared with {}", show(datum), show(other));
+            Err(Error::new(Code::IncomparableTypes, message).with("value", show(datum)).hint(
+                "a call without a variable is passed to a function as a list, so bind its result first: [(+ 1 1) ?x]",
+            ))
+        }
         _ => Ok(datum.clone()),
     }
 }
 
-/// The instant that a string spells. A space can stand for the `T`.
-pub(crate) fn spelled_instant(text: &str) -> Option<i64> {
-    instant::parse(&text.trim_ascii().to_ascii_uppercase().replacen(' ', "T", 1)).ok()
+/// A value that is identical for all values that `value` equals here, and for few others.
+pub(crate) fn join_key(value: Value) -> Value {
+    match value {
+        Value::String(text) if let Some(time) = spelled_instant(&text) => Value::Instant(time),
+        Value::Tuple(slots) => Value::Tuple(slots.iter().map(|slot| slot.clone().map(join_key)).collect()),
+        // The sum turns a negative zero into a positive one.
+        _ => Number::of(&value.as_ref()).map(|number| Value::Double(number.to_f64() + 0.0)).unwrap_or(value),
+    }
 }

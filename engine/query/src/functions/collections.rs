@@ -84,7 +84,7 @@ pub(super) fn nth(args: &[Datum]) -> CallResult {
 }
 
 /// The lookup of `get`; `None` if the key is absent.
-fn find(collection: &Datum, key: &Datum) -> Result<Option<Datum>, Error> {
+pub(super) fn find(collection: &Datum, key: &Datum) -> Result<Option<Datum>, Error> {
     match (collection, key) {
         (Datum::Entity(entity), Datum::Value(Value::Keyword(key))) if key.as_str() == "db/id" => {
             Ok(Some(Value::Ref(entity.id()).into()))

@@ -1,20 +1,25 @@
 //! The functions that validation applies to the arguments of a comparison. Neither returns nil, which would drop a row
 //! that `not=` must keep.
 
-use annals_db::{Db, Value};
-use annals_edn::Error;
+use annals_db::{Db, Value, ValueType};
+use annals_edn::{Error, Symbol};
 
+use super::collections::find;
+use super::conversion::{Relation, number};
 use crate::values::datum::Datum;
 use crate::values::identify::{self, Role};
+use crate::values::number::Number;
 
 /// [`super::Function::Resolve`]: `datum` with the id of each entity that it, one of its elements or one of its keys
-/// identifies. If `other` is given, that applies only if it is a reference.
+/// identifies. If `other` is given, that applies only if it is a reference. If `other` is a set or a map, the result is
+/// the key by which that has `datum`.
 ///
 /// # Errors
 /// Store errors.
 pub(crate) fn resolve(db: &Db, datum: &Datum, other: Option<&Datum>) -> Result<Datum, Error> {
     let may_be_name = |datum: &Datum| !matches!(datum, Datum::Value(Value::Ref(_) | Value::Long(_)));
     Ok(match datum {
+        _ if let Some(collection @ (Datum::Set(_) | Datum::Map(_))) = other => key_in(db, datum, collection)?,
         // The stand-in for nil must differ from `other`, unless that is nil too.
         Datum::Nil => Datum::bool(other == Some(&Datum::bool(false))),
         _ if other.is_some_and(|other| !matches!(other, Datum::Value(Value::Ref(_)))) => datum.clone(),
@@ -37,6 +42,37 @@ pub(crate) fn members(collection: &Datum) -> Datum {
         }
         _ => collection.clone(),
     }
+}
+
+/// The form of `key` that `collection` has: an entity as its id or its ident, or a number of another type.
+fn key_in(db: &Db, key: &Datum, collection: &Datum) -> Result<Datum, Error> {
+    let Datum::Value(value) = key else {
+        return Ok(if *key == Datum::Nil {
+            Value::Symbol(Symbol::new("annals/nil")).into()
+        } else {
+            key.clone()
+        });
+    };
+    if find(collection, key)?.is_some() {
+        return Ok(key.clone());
+    }
+    let forms: Vec<Datum> = match value {
+        Value::Ref(e) => {
+            Vec::from_iter(db.schema().ident(*e).map(|name| Value::Keyword(name.clone()).into()))
+        }
+        Value::Keyword(name) => Vec::from_iter(db.schema().entid(name).map(|e| Value::Ref(e).into())),
+        _ if Number::of(&value.as_ref()).is_some() => {
+            let form = |ty| Datum::from_edn(&number(&key.to_edn(), ty, Relation::Equality)?).ok();
+            [ValueType::Long, ValueType::BigDec, ValueType::Double].into_iter().filter_map(form).collect()
+        }
+        _ => Vec::new(),
+    };
+    for form in forms {
+        if find(collection, &form)?.is_some() {
+            return Ok(form);
+        }
+    }
+    Ok(key.clone())
 }
 
 /// A value that identifies nothing stays as it is, and so equals no reference.

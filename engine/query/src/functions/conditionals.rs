@@ -24,7 +24,7 @@ const NEVER_NIL: &[&str] = &[
     "<", "<=", ">", ">=", "=", "not=", "==", "+", "-", "*", "/", "inc", "dec", "abs", "min", "max", "quot", "rem", "mod",
     "long", "int", "double", "float", "bigint", "bigdec", ".setScale", ".round", ".divide", "count", "subs", "name",
     "format", "clojure.string/lower-case", "clojure.string/upper-case", "clojure.string/trim", "year", "month", "day",
-    "inst-ms", "date-format", "get-else", "resolve", "members",
+    "inst-ms", "date-format", "get-else", "resolve", "members", "convert",
 ];
 
 /// A condition on an argument of a conditional.
@@ -66,7 +66,12 @@ pub(crate) fn selecting_tests(function: Function, position: usize) -> Vec<(usize
 
 /// Whether `function` receives a missing value as nil. Any other has no result then.
 pub(crate) fn accepts_nil(function: Function) -> bool {
-    CONDITIONALS.contains(&function.name()) || ACCEPT_NIL.contains(&function.name())
+    is_conditional(function) || ACCEPT_NIL.contains(&function.name())
+}
+
+/// Whether `function` returns one of its arguments, or nil.
+pub(crate) fn is_conditional(function: Function) -> bool {
+    CONDITIONALS.contains(&function.name())
 }
 
 /// False if no arguments make `function` fail.
@@ -74,7 +79,7 @@ pub(crate) fn may_fail(function: Function) -> bool {
     let is_test = matches!(function, Function::Compare(_) | Function::Equal | Function::NotEqual)
         || matches!(function, Function::Resolve | Function::Members)
         || matches!(function.name(), "nil?" | "some?" | "not" | "true?" | "false?" | "boolean");
-    !is_test && !CONDITIONALS.contains(&function.name())
+    !is_test && !is_conditional(function)
 }
 
 /// False if a call always has a result, given which of its arguments may be nil. `has_else` is true if the last test of a

@@ -2,9 +2,10 @@
 
 use std::cmp::Ordering;
 
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Error, Symbol};
 
 use super::by_value::{self, Idents};
+use super::conversion::{self, Relation};
 use super::higher_order::{self as higher, FunctionArguments};
 use super::vectors::Measure;
 use super::{
@@ -107,6 +108,17 @@ impl Function {
     /// Keeps an optional value from reaching a clause as nil.
     pub(crate) const IS_PRESENT: Function = Function::Scalar(Scalar(u16::MAX - 3));
 
+    /// Converts its first argument to the type of the second ([`conversion::like`]).
+    pub(crate) const fn convert_like(relation: Relation) -> Function {
+        Function::Scalar(Scalar(u16::MAX - 4 - relation as u16))
+    }
+
+    /// Whether it prepares an operand for a comparison, so that its result stands for that operand.
+    pub(crate) fn is_adaptation(self) -> bool {
+        matches!(self, Function::Resolve | Function::Members)
+            || [Relation::Equality, Relation::Order].map(Function::convert_like).contains(&self)
+    }
+
     /// The variant of a comparison for operands whose types can differ ([`by_value`]), if it has one.
     pub(crate) fn by_value(self, idents: Idents) -> Option<Function> {
         let mut variants = (FIRST_BY_VALUE..MARKERS.len()).filter(|at| MARKERS[*at].name == self.name());
@@ -114,21 +126,28 @@ impl Function {
         Some(Function::Scalar(Scalar(u16::MAX - at as u16)))
     }
 
+    /// The comparison of which it is the variant by value.
+    pub(crate) fn plain(self) -> Function {
+        Function::resolve(&Symbol::new(self.name()), 2).expect("a variant has the name of its comparison")
+    }
+
     /// Whether it is a result of [`Function::by_value`].
-    pub(super) fn is_by_value(self) -> bool {
+    pub(crate) fn is_by_value(self) -> bool {
         matches!(self, Function::Scalar(Scalar(at))
             if (FIRST_BY_VALUE..MARKERS.len()).contains(&usize::from(u16::MAX - at)))
     }
 }
 
 /// The markers from this index on are comparisons. Of two with one name, the first is for resolved idents.
-const FIRST_BY_VALUE: usize = 4;
+const FIRST_BY_VALUE: usize = 6;
 
-static MARKERS: [Entry; 14] = [
+static MARKERS: [Entry; 16] = [
     entry("no-match", 0, ANY, |_| Err(Error::new(Code::Internal, "an optional was planned as an or"))),
     entry("over", 1, ANY, |_| Err(Error::new(Code::Internal, "a window was planned as a function"))),
     entry("nil?", 1, 1, |args| Ok(Datum::bool(matches!(args[0], Datum::Nil)))),
     entry("some?", 1, 1, |args| Ok(Datum::bool(!matches!(args[0], Datum::Nil)))),
+    entry("convert", 2, 2, |args| conversion::like(&args[0], &args[1], Relation::Equality)),
+    entry("convert", 2, 2, |args| conversion::like(&args[0], &args[1], Relation::Order)),
     entry("=", 1, ANY, |args| by_value::all_equal(args, Idents::Resolved).map(Datum::bool)),
     entry("=", 1, ANY, |args| by_value::all_equal(args, Idents::Unresolved).map(Datum::bool)),
     entry("not=", 1, ANY, |args| Ok(Datum::bool(!by_value::all_equal(args, Idents::Resolved)?))),

@@ -321,6 +321,8 @@ pub(crate) struct Conditions {
     pub at_least: Option<Condition>,
     /// those two stand for `==`, which fails for any value but a number
     pub needs_numbers: bool,
+    /// an equality compares by value, so it can hold for values of different types
+    pub is_by_value: bool,
 }
 
 /// A variable of the build side, and one of the input rows.

@@ -5,14 +5,14 @@
 
 use annals_db::bootstrap::{attr, is_reserved};
 use annals_db::identify::keyword;
-use annals_db::{Batch, Columns, Db, Range, Value, ValueRef};
+use annals_db::{Batch, Columns, Db, Range, Value, ValueRef, ValueType};
 use annals_edn::suggest::nearest;
 use annals_edn::{Edn, Error, Keyword, Node};
 
 use crate::syntax::ast::{Query, SourceId};
 use crate::syntax::check::CheckedQuery;
 use crate::syntax::check::mistakes::{
-    Expected, InputTest, Part, Relation, Types, Use, equals_no_float, incomparable,
+    Expected, InputTest, Part, Relation, Types, Use, equals_no_float, identifier_in_tuple, incomparable,
 };
 use crate::values::argument::Argument;
 use crate::values::datum::Datum;
@@ -81,8 +81,15 @@ impl Tester<'_> {
     fn suits(self, form: &Edn, expected: &Expected) -> bool {
         match expected.of_elements {
             true => elements(form).iter().all(|item| self.accepts(item, &expected.usage)),
-            false => self.accepts(form, &expected.usage),
+            false => self.accepts(form, &expected.usage) && self.unsuited_slot(form, expected).is_none(),
         }
+    }
+
+    /// The first element of the tuple `form` that cannot be compared with its counterpart, and the types of that.
+    fn unsuited_slot<'f>(self, form: &'f Edn, expected: &Expected) -> Option<(&'f Edn, Types)> {
+        let Use::Typed(_, relation) = expected.usage else { return None };
+        let mut slots = elements(form).iter().zip(expected.slots.iter().copied());
+        slots.find(|(item, types)| !self.accepts(item, &Use::Typed(*types, relation)))
     }
 
     fn accepts(self, form: &Edn, usage: &Use) -> bool {
@@ -116,6 +123,13 @@ impl Tester<'_> {
             Err(error) => return error,
         };
         let error = match (&expected.usage, keyword(form)) {
+            _ if let Some((item, types)) = self.unsuited_slot(form, expected) => {
+                let subject = format!("an element of {}", expected.subject);
+                match types == ValueType::Ref.into() && Types::of_form(item).meets(Types::NAMES) {
+                    true => identifier_in_tuple(subject, item),
+                    false => incomparable(subject, types, item),
+                }
+            }
             (Use::Typed(types, _), _) => incomparable(&expected.subject, *types, form),
             (Use::Attribute(source), Some(name)) => unknown_attribute(self.db(*source), &name),
             (Use::Entity(source) | Use::Reference(source), Some(name)) => {
@@ -127,7 +141,7 @@ impl Tester<'_> {
             {
                 return error;
             }
-            _ => incomparable(&expected.subject, annals_db::ValueType::Ref.into(), form),
+            _ => incomparable(&expected.subject, ValueType::Ref.into(), form),
         };
         expected.subject.attribute().into_iter().fold(error, |error, ident| error.with("attribute", ident))
     }

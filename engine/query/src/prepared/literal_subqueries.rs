@@ -6,11 +6,22 @@ use annals_edn::{Edn, Error, Node, Span};
 use crate::functions::Function;
 use crate::prepared::dialects::Dialects;
 use crate::prepared::{Prepared, parsed};
-use crate::syntax::ast::{Arg, Call, Clause, Input, Query, SourceId, visit_clauses};
+use crate::syntax::ast::{Arg, Call, Clause, Input, Query, SourceId, VarId, visit_clauses, visit_vars};
+use crate::syntax::check::mistakes::check_correlation;
 use crate::syntax::check::{CheckedQuery, Departure};
 use crate::syntax::parse::parse_inputs;
 use crate::values::argument::Argument;
 use crate::values::datum::Datum;
+use crate::values::variable::VarSet;
+
+/// A call of `q`.
+struct Site<'q> {
+    call: &'q Call,
+    /// the database of its rule
+    caller: Option<SourceId>,
+    /// the variables of its query or rule, except its own results
+    outer: VarSet,
+}
 
 /// Returns the departures of the subqueries, at any depth.
 ///
@@ -23,7 +34,7 @@ pub(super) fn check(
 ) -> Result<Vec<Departure>, Error> {
     let query = &checked.query;
     let mut departures = Vec::new();
-    for (call, caller) in calls(checked) {
+    for Site { call, caller, outer } in calls(checked) {
         let Arg::Const(id) = call.args[0] else { continue };
         let form = query.constant(id);
         if dialects.of_body(form).is_some() {
@@ -37,7 +48,12 @@ pub(super) fn check(
         };
         let prepare = || {
             let Some(args) = arguments(query, call, caller, form, args)? else { return Ok(None) };
-            Prepared::of(parsed(form, &args, dialects.of_nested(form))?, &args).map(Some)
+            let parsed = parsed(form, &args, dialects.of_nested(form))?;
+            if let Some(Argument::Db(db)) = args.iter().find(|arg| matches!(arg, Argument::Db(_))) {
+                let is_outer = |name: &str| outer.iter().any(|var| query.name(var).as_str() == name);
+                check_correlation(&parsed.query, db.schema(), is_outer)?;
+            }
+            Prepared::of(parsed, &args).map(Some)
         };
         let prepared = prepare().map_err(|error: Error| {
             let span = located(error.span());
@@ -50,21 +66,40 @@ pub(super) fn check(
     Ok(departures)
 }
 
-/// The calls of `q`, each with the database of its rule.
-fn calls(checked: &CheckedQuery) -> Vec<(&Call, Option<SourceId>)> {
-    let rules = checked.query.rules.iter().zip(&checked.expectations.rule_sources);
-    let branches = rules.flat_map(|(rule, source)| rule.branches.iter().map(|it| (&it.clauses, *source)));
-    let mut found = Vec::new();
-    for (clauses, caller) in std::iter::once((&checked.query.clauses, None)).chain(branches) {
-        visit_clauses(clauses, &mut |clause| {
-            if let Clause::Predicate(call) | Clause::Function(call, _) = clause
-                && call.function == Function::Query
-            {
-                found.push((call, caller));
-            }
-        });
+fn calls(checked: &CheckedQuery) -> Vec<Site<'_>> {
+    let query = &checked.query;
+    let inputs = query.inputs.iter().filter_map(|input| match input {
+        Input::Binding(binding, _) => Some(binding.vars()),
+        _ => None,
+    });
+    let mut found = calls_in(&query.clauses, None, inputs.flatten());
+    for (rule, source) in query.rules.iter().zip(&checked.expectations.rule_sources) {
+        for branch in &rule.branches {
+            found.extend(calls_in(&branch.clauses, *source, branch.head.iter().copied()));
+        }
     }
     found
+}
+
+fn calls_in(
+    clauses: &[Clause],
+    caller: Option<SourceId>,
+    parameters: impl Iterator<Item = VarId>,
+) -> Vec<Site<'_>> {
+    let mut calls = Vec::new();
+    visit_clauses(clauses, &mut |clause| match clause {
+        Clause::Predicate(call) if call.function == Function::Query => calls.push((call, VarSet::default())),
+        Clause::Function(call, binding) if call.function == Function::Query => {
+            calls.push((call, binding.vars().collect()));
+        }
+        _ => {}
+    });
+    if calls.is_empty() {
+        return Vec::new();
+    }
+    let mut vars = VarSet::from_iter(parameters);
+    visit_clauses(clauses, &mut |clause| visit_vars(clause, &mut |var| vars.extend([var])));
+    calls.into_iter().map(|(call, results)| Site { call, caller, outer: vars.without(&results) }).collect()
 }
 
 /// Arguments that stand for those of any row; `None` if the rules or a database are known only when it runs.

@@ -1,7 +1,7 @@
 //! An aggregate gives the result of SQL, or is rejected with a hint for each reading.
 
 use annals_db::{Db, Incarnation, Options};
-use annals_edn::{Code, Dialect, Error, read_one};
+use annals_edn::{Code, Dialect, Edn, Error, read_one};
 use annals_query::check::reject_ignored_warning;
 use annals_query::{Prepared, QueryCtx, answer};
 
@@ -198,6 +198,7 @@ fn an_aggregate_with_two_readings_is_rejected() {
         ),
         ("(count ?g)", "[?o :order/tags ?g]", "add :with ?o"),
         ("?c (count ?c)", "[?o :order/customer ?c]", "add :with ?o"),
+        ("?n (count ?c)", "[?o :order/customer ?c] [?c :customer/name ?n]", "add :with ?o"),
         ("(count ?c) (max ?t)", ORDERS, "(count-distinct ?c)"),
         ("(count ?c) (count ?o)", ORDERS, "(count-distinct ?c)"),
         ("(sum ?q) (sum ?x)", LINES, "a query of its own, with :with ?p"),
@@ -379,6 +380,8 @@ fn a_query_departs_only_if_its_result_can_differ() {
         assert!(
             reject_ignored_warning("[:find \"; ignore-warning\"] ; no ignore-warning", departures).is_ok()
         );
+        let nested = format!("[:find ?x :where [(q {} $) ?x]]", Edn::string(&*text));
+        assert_eq!(reject_ignored_warning(&nested, departures).is_err(), departs, "{nested}");
     }
 }
 

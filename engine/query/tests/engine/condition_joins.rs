@@ -48,7 +48,20 @@ fn shop(count: usize) -> Db {
 }
 
 /// The optimization that each query needs, and its `:find` and `:where`.
-const SHAPES: [(&str, &str); 17] = [
+const SHAPES: [(&str, &str); 20] = [
+    // The types of these keys are known only when they are computed.
+    (
+        "condition-join",
+        r#"?c ?s :where [?c :c/email ?e] [?s :s/email ?typed] [(= (re-find #"\d+" ?e) (re-find #"\d+" ?typed))]"#,
+    ),
+    (
+        "condition-join",
+        "?h ?s :where [?h :h/number ?n] [?s :s/amount ?a] [(= (max ?n 0.5) ?a)]",
+    ),
+    (
+        "condition-join",
+        "?b ?s :where [?b :b/low ?low] [?s :s/amount ?a] [(= (first (vector (bigdec ?low))) ?a)]",
+    ),
     (
         "condition-join",
         "?c ?s :where [?c :c/email ?e] (optional [?s :s/email ?typed] [(clojure.string/lower-case ?typed) ?e])",

@@ -154,3 +154,12 @@ fn functions_that_call_each_other_are_reviewed_separately() {
     assert!(outdated(&db).iter().all(|name| !name.ends_with('?')), "{:?}", outdated(&db));
     assert_eq!(result_of(&db, "f/caller"), Err(Code::OutdatedFunction));
 }
+
+#[test]
+fn an_old_body_skips_str_for_a_missing_value_during_the_upgrade() {
+    let body = "{:find [(count ?o) .] :where [[?o :order/total] (optional [?o :order/tag ?t]) [(str ?t) ?s] [(nil? ?s)]]}";
+    let (db, _) = upgrading(&[(":f/untagged", body)]);
+    assert_eq!(outdated(&db), [":f/untagged"]);
+    assert_eq!(result_of(&db, "f/untagged").as_deref(), Ok("3"));
+    assert_eq!(result_of(&install(&db, ":f/untagged", body).unwrap(), "f/untagged").as_deref(), Ok("0"));
+}

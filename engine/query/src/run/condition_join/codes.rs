@@ -10,6 +10,7 @@ use crate::batches::frame::FrameColumn;
 use crate::batches::identity::packed;
 use crate::batches::pace::{Check, every_bulk};
 use crate::batches::sort::{self, SortKey};
+use crate::functions::by_value::join_key;
 use crate::values::compare::compare_values;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::number::Number;
@@ -74,9 +75,10 @@ impl Scale {
     }
 }
 
-/// Numbers of different types and tuples of them are not in the index order when they are compared.
+/// Numbers of different types and tuples of them are not in the index order when they are compared, and neither is an instant
+/// beside a string.
 fn is_ranked(value: &ValueRef<'_>) -> bool {
-    !matches!(value, ValueRef::Tuple(_)) && Number::of(value).is_none()
+    !matches!(value, ValueRef::Tuple(_) | ValueRef::Instant(_)) && Number::of(value).is_none()
 }
 
 fn of_double(double: f64) -> u64 {
@@ -109,17 +111,24 @@ pub(super) fn equality_keys(col: &FrameColumn, rows: usize) -> Cow<'_, FrameColu
         FrameColumn::Const(_)
         | FrameColumn::Data(
             DatumColumn::Any(_) | DatumColumn::Stored(Column::Double(_) | Column::Mixed(_)),
-        ) => {
-            let key = |row: usize| match col.get(row) {
-                Datum::Value(value) => Datum::Value(equality_key(value)),
-                // Their elements are compared with `=` too.
-                Datum::Vector(_) | Datum::Map(_) => Datum::Nil,
-                other => other,
-            };
-            Cow::Owned(packed(DatumColumn::from_computed((0..rows).map(key).collect())))
-        }
+        ) => Cow::Owned(keys(col, rows, equality_key)),
         _ => Cow::Borrowed(col),
     }
+}
+
+/// As [`equality_keys`], for an equality by value.
+pub(super) fn value_keys(col: &FrameColumn, rows: usize) -> Cow<'_, FrameColumn> {
+    Cow::Owned(keys(col, rows, join_key))
+}
+
+fn keys(col: &FrameColumn, rows: usize, of_value: fn(Value) -> Value) -> FrameColumn {
+    let key = |row: usize| match col.get(row) {
+        Datum::Value(value) => Datum::Value(of_value(value)),
+        // Their elements are compared with `=` too.
+        Datum::Vector(_) | Datum::Map(_) => Datum::Nil,
+        other => other,
+    };
+    packed(DatumColumn::from_computed((0..rows).map(key).collect()))
 }
 
 fn equality_key(value: Value) -> Value {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use annals_edn::Error;
 
-use super::codes::{Scale, UNORDERED, equality_keys};
+use super::codes::{Scale, UNORDERED, equality_keys, value_keys};
 use super::intervals::Intervals;
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
@@ -207,7 +207,8 @@ fn key_columns<'f>(
     side: fn(Condition) -> VarId,
 ) -> Result<Vec<Cow<'f, FrameColumn>>, Error> {
     let keys = step.join.keys.iter().map(|var| frame.bound(*var).map(Cow::Borrowed));
-    let equal = step.conditions.equal.iter().map(|it| Ok(equality_keys(frame.bound(side(*it))?, frame.rows)));
+    let keys_of = if step.conditions.is_by_value { value_keys } else { equality_keys };
+    let equal = step.conditions.equal.iter().map(|it| Ok(keys_of(frame.bound(side(*it))?, frame.rows)));
     keys.chain(equal).collect()
 }
 

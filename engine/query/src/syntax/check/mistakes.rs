@@ -22,9 +22,9 @@ use annals_edn::Error;
 
 use super::{Departure, InputShape};
 use crate::syntax::ast::{Query, SourceId};
-pub(crate) use conversion::{equals_no_float, incomparable};
+pub(crate) use conversion::{equals_no_float, identifier_in_tuple, incomparable};
 use inference::Inference;
-pub(crate) use joins::check_parameters;
+pub(crate) use joins::{check_correlation, check_parameters};
 pub(crate) use types::{Relation, Types};
 pub(crate) use usage::{Expected, InputTest, LiteralTest, Part, Use};
 

@@ -13,6 +13,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{CheckedQuery, calls, expressions, multiplicity, scopes};
 use crate::functions::Function;
+use crate::functions::conditionals::{accepts_nil, is_conditional};
 use crate::syntax::ast::{
     Arg, Binding, Branch, Call, Clause, FindElem, Input, Query, Term, VarId, visit_clauses, visit_vars,
 };
@@ -21,12 +22,8 @@ use crate::values::datum::Datum;
 use crate::values::variable::VarSet;
 pub(super) use nil_tests::add_tests;
 
-/// The functions for which nil is an empty string, or false.
+/// The functions for which nil is an empty string, or false. In the compatible dialect, they are skipped for a missing value.
 const NIL_AS_EMPTY: [&str; 3] = ["str", "boolean", "clojure.string/blank?"];
-/// The other functions that receive nil as a value, and never return it.
-const TOTAL: [&str; 9] = ["nil?", "some?", "not", "true?", "false?", "tuple", "vector", "list", "hash-map"];
-/// Those that can return it.
-const CONDITIONALS: [&str; 8] = ["coalesce", "or", "and", "if", "if-not", "when", "when-not", "cond"];
 
 /// The nullable variables of a validated query.
 #[derive(Clone, Debug, Default)]
@@ -264,11 +261,17 @@ impl<'q> Analysis<'q> {
         let takes_nil = |at: usize| match clause {
             _ if self.is_guard(clause, at) => true,
             Clause::Rule(call) => self.nil_params.contains(&(call.rule, at)),
-            Clause::Predicate(call) | Clause::Function(call, _) => receives_nil(call),
+            Clause::Predicate(call) | Clause::Function(call, _) => self.receives_nil(call),
             _ => true,
         };
         let args = arguments(clause).into_iter();
         args.filter(|(at, var)| nullable.has(*var) && !takes_nil(*at)).map(|(_, var)| var).collect()
+    }
+
+    /// Whether `call` is evaluated even if an argument is missing.
+    fn receives_nil(&self, call: &Call) -> bool {
+        accepts_nil(call.function)
+            && (self.query.dialect == Dialect::Native || !NIL_AS_EMPTY.contains(&call.function.name()))
     }
 
     /// Whether `clause` is a function that keeps its row, with nil as its result, if a value is missing.
@@ -282,18 +285,12 @@ impl<'q> Analysis<'q> {
         let may_return_nil = || match (call.function.name(), call.args.as_slice()) {
             ("or" | "coalesce", [.., last]) => !is_value(last),
             ("if" | "if-not", [_, then, other]) => !(is_value(then) && is_value(other)),
-            (name, _) => CONDITIONALS.contains(&name) || !self.strict_arguments(clause, nullable).is_empty(),
+            _ => is_conditional(call.function) || !self.strict_arguments(clause, nullable).is_empty(),
         };
         call.vars().any(|var| nullable.has(var))
             && binding.vars().all(|result| call.vars().all(|var| var != result))
             && may_return_nil()
     }
-}
-
-/// Whether `call` is evaluated even if an argument is missing.
-fn receives_nil(call: &Call) -> bool {
-    let name = call.function.name();
-    NIL_AS_EMPTY.contains(&name) || TOTAL.contains(&name) || CONDITIONALS.contains(&name)
 }
 
 /// The variables of the patterns among `clauses`.

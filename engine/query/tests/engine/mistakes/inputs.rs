@@ -134,3 +134,26 @@ fn the_arguments_of_a_transaction_function_are_tested_and_resolved() {
     assert!(error.message().contains(":status/canceled"), "{error:?}");
     commit(&db, "[{:db/id \"new\" :db/doc \"a new status\"} [:order/ship-except \"new\"]]");
 }
+
+#[test]
+fn the_elements_of_a_tuple_are_treated_like_single_values() {
+    let db = shop();
+    let after = "[?o :order/placed ?t] [(> (tuple ?t ?n) ?x)]";
+    let rejected = [
+        (after, "[\"2020-06-01\" 0]", "#inst"),
+        ("[?o :order/key ?x]", "[:status/paid 1]", "(entid $ :status/paid)"),
+        ("[?o :order/key ?k] [(> ?k ?x)]", "[nil \"1\"]", "write 1"),
+        ("[(tuple :status/paid ?x) ?k] [?o :order/key ?k]", "\"1\"", "write 1"),
+    ];
+    for (clauses, argument, hint) in rejected {
+        assert_rejected(&db, Code::IncomparableTypes, &orders("?x", clauses), argument, hint);
+    }
+    let cases = [
+        ("?x", after, "[#inst \"2020-06-01\" 0]", "[2 3]"),
+        ("?x", "[(tuple ?x 3) ?k] [?o :order/key ?k]", ":status/paid", "[3]"),
+        ("", "[(tuple :status/paid \"1\") ?k] [?o :order/key ?k]", "", "[1]"),
+        ("", "[?o :order/key ?k] [(!= ?k (tuple :status/paid 1))]", "", "[2 3 4]"),
+        ("", "[?o :order/key ?k] [(= ?k [nil \"4\"])]", "", "[4]"),
+    ];
+    assert_orders(&db, &cases);
+}

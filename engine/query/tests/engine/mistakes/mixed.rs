@@ -1,6 +1,6 @@
 //! Operands whose types only a row reveals, and the elements of computed collections.
 
-use annals_edn::{Code, Dialect};
+use annals_edn::{Code, Dialect, read_one};
 
 use super::{assert_orders, orders, prepare, result_in, shop};
 
@@ -120,6 +120,119 @@ fn a_comparison_with_a_variable_of_one_type_is_no_departure() {
         assert!(
             prepare(&db, &orders("?x", clauses), "1").unwrap().checked().departures.is_empty(),
             "{clauses}"
+        );
+    }
+}
+
+#[test]
+fn windows_and_formatted_times_have_types() {
+    let cases = [
+        (r#"[(= (date-format "%Y" ?t "UTC") 2021)]"#, "[2]"),
+        (r#"[(over (first-value ?t) :order-by ?n) ?f] [(< ?f "2019-01-01")]"#, "[]"),
+        (r#"[(over (lag ?t 1 #inst "2030-01-01") :order-by ?n) ?f] [(< ?f "2020-01-01")]"#, "[2]"),
+        (r#"[(over (ntile 3) :order-by ?n) ?f] [(= ?f "1")]"#, "[1]"),
+    ];
+    assert_after("[?o :order/placed ?t]", &cases);
+}
+
+#[test]
+fn a_computed_value_of_any_type_is_compared_by_its_meaning() {
+    let cases = [
+        (r#"[(:order/placed ?m) ?t] [(< ?t "2020-06-01")]"#, "[1]"),
+        (r#"[(get-some $ ?o :order/shipped :order/placed) [_ ?t]] [(< ?t "2020-06-01")]"#, "[1]"),
+        (r#"[(:order/kind ?m) ?k] [(!= ?k "gift")]"#, "[1]"),
+        ("[(:order/price ?m) ?p] (not [(contains? #{9} ?p)])", "[1 3]"),
+        ("[?o :order/price ?p] [(= ?p (first (vector 9 ?n)))]", "[2]"),
+        (r#"[(> (first (clojure.string/split (str 2 "," ?n) #",")) ?n)]"#, "[1]"),
+        (r#"[?o :order/placed ?t] [(inst? ?t)] [(< ?t "2020-06-01")]"#, "[1]"),
+    ];
+    assert_after("[(entity $ ?o) ?m]", &cases);
+    let cases = [
+        ("?m", "[?o :order/placed ?t] [(< ?t (get ?m :to))]", r#"{:to "2020-06-01"}"#, "[1]"),
+        ("?k", r#"[?o :order/placed ?t] [(< ?t (coalesce ?k "2030-01-01"))]"#, r#""2020-06-01""#, "[1]"),
+        ("?a", r#"[?o ?a ?t] [(< ?t "2020-06-01")]"#, ":order/placed", "[1]"),
+        ("?m", "[?o :order/status ?s] [(get ?m ?s 0) ?n]", "{:status/paid 3 :status/cancelled 2}", "[2 3]"),
+    ];
+    assert_orders(&shop(), &cases);
+}
+
+#[test]
+fn an_order_of_unrelated_types_fails() {
+    let cases = [
+        ("?m", "[?o :order/placed ?t] [(< ?t (get ?m :to))]", "{:to 7}"),
+        ("?x", "[?o :order/placed ?t] [(or (nil? ?x) (< ?t ?x))]", r#""2019-06-01""#),
+        ("", "[(q [:find ?a . :in $ ?a ?b :where [(< ?a ?b)]] $ ?n (+ 1 1))]", ""),
+    ];
+    for (inputs, clauses, args) in cases {
+        let error = result_in(Dialect::Native, &shop(), &orders(inputs, clauses), args).expect_err(clauses);
+        assert_eq!(error.code(), Code::IncomparableTypes, "{clauses}: {error:?}");
+    }
+}
+
+#[test]
+fn a_function_finds_its_parameter_in_a_collection_by_its_meaning() {
+    let is_absent = "(q [:find ?a . :in $ ?a ?b :where (not [(contains? ?b ?a)])]";
+    for (attribute, collection) in
+        [("status", "#{:status/cancelled}"), ("status", "[:status/cancelled]"), ("price", "#{9}")]
+    {
+        assert_after(
+            &format!("[?o :order/{attribute} ?v]"),
+            &[(&format!("[{is_absent} $ ?v {collection})]"), "[1 3]")],
+        );
+    }
+}
+
+#[test]
+fn the_constant_of_ground_is_treated_like_a_literal() {
+    let cases = [
+        (r#"[(ground [[9 "a"] [3 "b"]]) [[?p _]]] [?o :order/price ?p]"#, "[2 3]"),
+        ("[?o :order/price ?p] (not [(ground [9 3]) [?p ...]])", "[1]"),
+        ("[?o :order/price ?p] (not [(ground 9) ?p])", "[1 3]"),
+        (r#"[(ground [["2020-01-01" "a"]]) [[?end _]]] [?o :order/placed ?t] [(<= ?t ?end)]"#, "[1]"),
+        ("[?o :order/status ?s] [(ground #{:status/cancelled}) ?bad] (not [(get ?bad ?s)])", "[1 3]"),
+    ];
+    assert_after("", &cases);
+    let closed = "[[(closed ?s) [(ground :status/canceled) ?s]]]";
+    let rejected = [
+        (
+            "",
+            r#"[?o :order/kind ?k] [(ground #{"gift"}) ?bad] (not [(contains? ?bad ?k)])"#,
+            "",
+            Code::IncomparableTypes,
+        ),
+        (
+            "",
+            "[?o :order/status ?s] [(ground [:status/canceled]) [?x ...]] [(!= ?s ?x)]",
+            "",
+            Code::NotAnEntity,
+        ),
+        ("%", "[?o :order/status ?s] (not (closed ?s))", closed, Code::NotAnEntity),
+    ];
+    for (inputs, clauses, args, code) in rejected {
+        let error = result_in(Dialect::Native, &shop(), &orders(inputs, clauses), args).expect_err(clauses);
+        assert_eq!(error.code(), code, "{clauses}: {error:?}");
+    }
+}
+
+#[test]
+fn a_default_groups_and_sorts_with_the_values_that_it_stands_in_for() {
+    let cases = [
+        ("(count-distinct ?v)", "(optional [?o :order/status ?s]) [(coalesce ?s :status/paid) ?v]", "2"),
+        ("(count-distinct ?v)", "[(get-else $ ?o :order/status :status/paid) ?v]", "2"),
+        ("(count-distinct ?v)", "[(get-else $ ?o :order/status :none) ?v]", "3"),
+        ("(count-distinct ?v)", "[(get-else $ ?o :order/price 9) ?v]", "3"),
+        ("(count-distinct ?v)", "[?o :order/price ?p] [(if (> ?p 10) 3 ?p) ?v]", "2"),
+        (
+            "(min ?v)",
+            r#"[(get-else $ ?o :order/placed "2000-01-01") ?v]"#,
+            r#"#inst "2000-01-01T00:00:00.000-00:00""#,
+        ),
+    ];
+    for (column, clauses, expected) in cases {
+        let query = format!("[:find {column} . :where [?o :order/number] {clauses}]");
+        assert_eq!(
+            result_in(Dialect::Native, &shop(), &query, "").unwrap(),
+            read_one(expected).unwrap().to_string()
         );
     }
 }

@@ -99,3 +99,32 @@ fn the_departures_of_literal_subqueries_are_those_of_the_outer_query() {
     let call = orders("", "[?o :order/status ?s] [(status/open? ?s)]");
     assert!(prepare(&db, &call, "").unwrap().checked().departures.is_empty());
 }
+
+#[test]
+fn a_subquery_must_receive_the_outer_variable_that_it_joins_on() {
+    let db = shop();
+    let of_customer =
+        "[?o :order/customer ?c] [(q [:find (count ?o) . :where «[?o :order/customer ?c]] $) ?k]";
+    let of_order = "[(q [:find (count ?c) . :where «[?o :order/customer ?c]] $) ?k]";
+    let of_input = "[(q [:find (max ?n) . :where [?o :order/number ?n] «[?o :order/depot ?x]] $) ?n]";
+    for clauses in [of_customer, of_order] {
+        assert_rejected(&db, Code::UnjoinedVariable, &orders("", clauses), "", "to :in of the subquery");
+    }
+    assert_rejected(&db, Code::UnjoinedVariable, &orders("?x", of_input), "7", "add ?x to :in");
+    let cases = [
+        (
+            "",
+            "[?o :order/customer ?c] [(q [:find (count ?o) . :in $ ?c :where [?o :order/customer ?c]] $ ?c) ?k] [(= ?k 2)]",
+            "",
+            "[1 3]",
+        ),
+        (
+            "",
+            "[?o :order/customer ?c] [(q [:find (count ?o) . :where [?o :order/customer _]] $) ?n]",
+            "",
+            "[3]",
+        ),
+        ("", "[?o :order/price ?p] [(q [:find (max ?p) . :where [?o :order/price ?p]] $) ?p]", "", "[1]"),
+    ];
+    assert_orders(&db, &cases);
+}

@@ -226,6 +226,8 @@ impl Division {
             }
             _ => return,
         };
+        let is_by_value = function.is_by_value();
+        let function = if is_by_value { function.plain() } else { function };
         let is_added = match (self.inner.has(x) && rows.has(y), self.inner.has(y) && rows.has(x), function) {
             (true, ..) => self.conditions.add(function, Condition { inner: x, outer: y }),
             (_, true, Function::Compare(comparison)) => {
@@ -234,6 +236,7 @@ impl Division {
             (_, true, _) => self.conditions.add(function, Condition { inner: y, outer: x }),
             _ => false,
         };
+        self.conditions.is_by_value |= is_added && is_by_value && function == Function::Equal;
         self.rest_conditions += usize::from(is_added);
     }
 }

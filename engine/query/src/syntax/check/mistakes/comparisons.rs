@@ -2,19 +2,23 @@
 //!
 //! A literal is converted or rejected. An identifier that is compared with a reference is resolved when the query runs,
 //! because databases that share a prepared query can give an ident different ids. [`operands`] has the comparisons of
-//! functions, [`collections`] those of their elements, and [`mixed`] those whose types only a row reveals.
+//! functions, [`collections`] and [`stored_tuples`] those of their elements, and [`mixed`] those whose types only a row
+//! reveals. [`grounds`] and [`defaults`] have the literals that a function returns.
 
 mod collections;
+mod defaults;
+mod grounds;
 mod mixed;
 mod operands;
+mod stored_tuples;
 
-use annals_db::schema::TupleKind;
 use annals_db::{Attribute, ValueType};
 use annals_edn::{Code, Edn, Error, Keyword, Node, Span};
 use rustc_hash::FxHashMap;
 
+use self::stored_tuples::StoredTuple;
 use super::Expectations;
-use super::conversion::{Conversion, convert, incomparable};
+use super::conversion::{Conversion, convert, converted_or_same};
 use super::edits::Edits;
 use super::inference::{Inference, Scope};
 use super::types::{Relation, Types};
@@ -41,12 +45,16 @@ struct Checker<'i, 'q> {
     literals: Vec<LiteralTest>,
     /// the constants of rule calls, each with the parameters that receive it
     rule_constants: Vec<(ConstId, Vec<(VarId, bool)>)>,
+    /// the constants of `ground`, each with a variable that it binds
+    grounds: Vec<grounds::Ground>,
     /// the variables that `entity` binds, each with its database
     entity_maps: Vec<(VarId, SourceId)>,
     /// the call that binds a variable; `None` if there are several
     binders: FxHashMap<VarId, Option<(&'q Call, &'q Binding)>>,
     /// the variables that hold the values of a data source
     stored: VarSet,
+    /// those that hold the values of a tuple attribute
+    stored_tuples: FxHashMap<VarId, StoredTuple<'q>>,
     /// the variables of collections and relations, each with a number for its binding form
     repeated: FxHashMap<VarId, VarId>,
 }
@@ -59,9 +67,11 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
         edits: Edits::default(),
         literals: Vec::new(),
         rule_constants: Vec::new(),
+        grounds: Vec::new(),
         entity_maps: Vec::new(),
         binders: FxHashMap::default(),
         stored: VarSet::default(),
+        stored_tuples: FxHashMap::default(),
         repeated: FxHashMap::default(),
     };
     for input in &inference.query.inputs {
@@ -76,6 +86,7 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
     for (id, parameters) in std::mem::take(&mut checker.rule_constants) {
         checker.passed_literal(id, checker.usages.expected(parameters));
     }
+    checker.check_grounds();
     let Checker { usages, edits, literals, .. } = checker;
     let inputs = usages.input_tests(inference.query);
     Ok((edits, Expectations { literals, inputs, rule_sources: inference.rule_sources.clone() }))
@@ -85,7 +96,16 @@ impl<'q> Checker<'_, 'q> {
     /// Notes what must be known about a variable before any of its clauses is checked.
     fn survey(&mut self, clause: &'q Clause, caller: Option<SourceId>) {
         match clause {
-            Clause::Pattern(_) => visit_vars(clause, &mut |var| self.stored.extend([var])),
+            Clause::Pattern(pattern) => {
+                visit_vars(clause, &mut |var| self.stored.extend([var]));
+                if let Term::Var(var) = pattern.v()
+                    && let Some(source) = self.inference.database(pattern.source, caller)
+                    && let Some(attribute) = self.inference.attribute_of(pattern, caller)
+                    && attribute.tuple.is_some()
+                {
+                    self.stored_tuples.insert(var, StoredTuple { attribute, source });
+                }
+            }
             Clause::Function(call, binding) => {
                 self.survey_binding(binding);
                 for var in binding.vars() {
@@ -122,6 +142,7 @@ impl<'q> Checker<'_, 'q> {
             Clause::Predicate(call) => return self.call(call, false, scope, siblings),
             Clause::Function(call, binding) => {
                 self.binding(call, binding, scope);
+                self.convert_defaults(operands::Site { call, scope, is_alternative: true });
                 return self.call(call, true, scope, siblings);
             }
             Clause::Rule(call) => self.rule(call, scope),
@@ -157,7 +178,15 @@ impl<'q> Checker<'_, 'q> {
                 // A pattern reads an input with a colon as a keyword, and rejects any other string.
                 let spelled = if ty == ValueType::Keyword { ValueType::String } else { ty };
                 let types = Types::of(&[ty, spelled]);
-                let expected = Expected::new(Use::Typed(types, Relation::Equality), subject, span);
+                let mut expected = Expected::new(Use::Typed(types, Relation::Equality), subject, span);
+                if ty == ValueType::Tuple {
+                    let stored = StoredTuple { attribute, source };
+                    expected.slots = self.slot_types(stored);
+                    if let Some(call) = self.tuple(Arg::Var(var)) {
+                        let site = operands::Site { call, scope, is_alternative: scope.is_alternative };
+                        self.computed_slots(site, var, stored, Relation::Equality)?;
+                    }
+                }
                 self.usages.expect(var, expected, scope.is_alternative);
                 Ok(())
             }
@@ -208,55 +237,36 @@ impl<'q> Checker<'_, 'q> {
     fn stored_literal(
         &mut self,
         id: ConstId,
-        attribute: &Attribute,
+        attribute: &'q Attribute,
         ty: ValueType,
         source: SourceId,
     ) -> Result<(), Error> {
         let written = self.constant(id);
-        let convert = |form: &Edn, ty: ValueType| match convert(form, ty.into(), Relation::Equality) {
-            Conversion::Unneeded => Ok(form.clone()),
-            Conversion::To(node) => Ok(Edn::new(node)),
-            Conversion::Impossible => Err(incomparable(&attribute.ident, ty.into(), form).at(form.span)),
-        };
         let converted = match (&written.node, ty) {
             (Node::Str(text), ValueType::Keyword) if text.starts_with(':') => return Ok(()),
             (Node::Vector(slots) | Node::List(slots), ValueType::Tuple) => {
-                let slot = |(at, form): (usize, &Edn)| match self.slot_type(attribute, at, source) {
-                    Some(ValueType::Ref) if Types::of_form(form).meets(Types::NAMES) => Err(incomparable(
-                        &attribute.ident,
-                        ValueType::Ref.into(),
-                        form,
-                    )
-                    .at(form.span)
-                    .hint(format!(
-                        "a tuple holds ids, so build it: [(entid $ {form}) ?id] [(tuple … ?id …) ?key]"
-                    ))),
-                    Some(ty) if !form.is_nil() => convert(form, ty),
-                    _ => Ok(form.clone()),
-                };
-                Edn::vector(slots.iter().enumerate().map(slot).collect::<Result<_, _>>()?)
+                self.literal_slots(slots, StoredTuple { attribute, source }, Relation::Equality)?
             }
-            _ => convert(written, ty)?,
+            _ => converted_or_same(&attribute.ident, written, ty, Relation::Equality)?,
         };
-        if converted.to_string() != written.to_string() {
-            self.edits.replace(id, written, converted);
-        }
+        self.replace_if_changed(id, converted);
         Ok(())
     }
 
-    fn slot_type(&self, attribute: &Attribute, at: usize, source: SourceId) -> Option<ValueType> {
-        match attribute.tuple.as_ref()? {
-            TupleKind::Homogeneous(ty) => Some(*ty),
-            TupleKind::Heterogeneous(types) => types.get(at).copied(),
-            TupleKind::Composite(members) => {
-                self.inference.schema(source)?.attribute(*members.get(at)?)?.value_type
-            }
+    fn replace_if_changed(&mut self, id: ConstId, form: Edn) {
+        let written = self.constant(id);
+        if form.to_string() != written.to_string() {
+            self.edits.replace(id, written, form);
         }
     }
 
     /// If an input is among the variables that a call binds, it is compared with the result.
     fn binding(&mut self, call: &Call, binding: &Binding, scope: &Scope<'_>) {
+        let grounded = self.note_ground(call, binding, scope);
         for (var, kind) in self.inference.results(call, binding, scope) {
+            if grounded.has(var) {
+                continue;
+            }
             if kind.is_entity || kind.types() == Types::ANY {
                 self.usages.add_open_use(var);
             } else {
@@ -294,8 +304,14 @@ impl<'q> Checker<'_, 'q> {
             (_, "some" | "every?" | "not-any?" | "not-every?" | "filter" | "remove" | "keep") => {
                 self.set_as_predicate(site)?;
             }
-            (_, "get" | "contains?") => self.entity_key(call),
-            (_, "nil?") if !is_bound => self.nil_test(call, scope, siblings)?,
+            (_, "get") => {
+                self.entity_key(call);
+                self.key_by_meaning(site);
+            }
+            (_, "contains?") => self.entity_key(call),
+            (_, "nil?") if !is_bound => return self.nil_test(call, scope, siblings),
+            // Nil suits every use, so a test for it does not make a value of another type right.
+            (_, "nil?" | "some?") => return Ok(()),
             (Function::Fulltext, _) => self.searched(call, scope),
             _ => {}
         }
@@ -433,6 +449,13 @@ impl<'q> Checker<'_, 'q> {
     /// Converts a constant that a rule or a subquery receives, or leaves it to be tested.
     fn passed_literal(&mut self, id: ConstId, expected: Vec<Expected>) {
         let written = self.constant(id);
+        if let Some(form) = self.passed_form(written, expected) {
+            self.edits.replace(id, written, form);
+        }
+    }
+
+    /// What replaces `written`, if anything does.
+    fn passed_form(&mut self, written: &Edn, expected: Vec<Expected>) -> Option<Edn> {
         let (mut all_types, mut common) = (Types::NONE, Relation::Order);
         for it in &expected {
             match it.usage {
@@ -444,10 +467,11 @@ impl<'q> Checker<'_, 'q> {
             }
         }
         match convert(written, all_types, common) {
-            Conversion::To(node) => self.edits.replace(id, written, Edn::new(node)),
+            Conversion::To(node) => return Some(Edn::new(node)),
             _ if expected.is_empty() => {}
             _ => self.literals.push(LiteralTest { form: written.clone(), expected }),
         }
+        None
     }
 
     fn constant(&self, id: ConstId) -> &'q Edn {

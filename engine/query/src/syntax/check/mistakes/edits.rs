@@ -1,11 +1,13 @@
 //! The changes that give comparisons their intended meaning. Each is a departure from 0.3.0.
 
+use annals_db::ValueType;
 use annals_db::identify::show;
 use annals_edn::{Edn, Span, Symbol};
 use rustc_hash::FxHashMap;
 
+use super::types::Relation;
 use crate::functions::Function;
-use crate::syntax::ast::{Arg, Binding, Call, Clause, ConstId, Query, SourceId, Var, VarId};
+use crate::syntax::ast::{Arg, Binding, Call, Clause, ConstId, Constant, Query, SourceId, Var, VarId};
 use crate::syntax::check::Departure;
 
 /// Changes to a query that has not been modified since they were recorded.
@@ -28,6 +30,12 @@ pub(super) enum Adaptation {
     Resolve(SourceId),
     /// The same, only in the rows in which this variable is a reference.
     ResolveLike(SourceId, VarId),
+    /// [`Function::Resolve`] of a key, to its form in the collection that is the first argument.
+    KeyIn(SourceId),
+    /// [`Function::convert_like`] of this variable.
+    ConvertLike(VarId, Relation),
+    /// The same for a constant of this type, so that the comparison can still use an index.
+    ConvertTo(ValueType, Relation),
 }
 
 impl Edits {
@@ -51,6 +59,10 @@ impl Edits {
         };
         let message = match adaptation {
             Adaptation::Members => format!("contains? now tests the elements of {name} if it is a vector"),
+            Adaptation::KeyIn(_) => format!("{name} now finds a key that is its ident, or an equal number"),
+            Adaptation::ConvertLike(..) | Adaptation::ConvertTo(..) => {
+                format!("{name} is now converted to the type that it is compared with")
+            }
             _ => format!("an ident or a lookup ref in {name} now equals the reference to its entity"),
         };
         self.depart(message, call.at.0);
@@ -70,10 +82,10 @@ impl Edits {
         for (id, form) in self.constants.drain() {
             query.constants[id.0 as usize].form = form;
         }
-        let Query { clauses, rules, vars, .. } = query;
+        let Query { clauses, rules, vars, constants, .. } = query;
         let branches = rules.iter_mut().flat_map(|rule| &mut rule.branches);
         for clauses in std::iter::once(clauses).chain(branches.map(|branch| &mut branch.clauses)) {
-            self.apply_to(clauses, vars);
+            self.apply_to(clauses, vars, constants);
         }
         assert!(self.is_applied(), "no call has moved since its edit was recorded");
     }
@@ -87,20 +99,21 @@ impl Edits {
     }
 
     /// Puts the clauses that adapt the arguments of a call in front of it.
-    fn apply_to(&mut self, clauses: &mut Vec<Clause>, vars: &mut Vec<Var>) {
+    fn apply_to(&mut self, clauses: &mut Vec<Clause>, vars: &mut Vec<Var>, constants: &mut Vec<Constant>) {
         if self.is_applied() {
             return;
         }
         let mut added: Vec<Vec<Clause>> = Vec::with_capacity(clauses.len());
         for clause in clauses.iter_mut() {
-            clause.bodies_mut().iter_mut().for_each(|body| self.apply_to(body, vars));
+            clause.bodies_mut().iter_mut().for_each(|body| self.apply_to(body, vars, constants));
             let (Clause::Predicate(call) | Clause::Function(call, _)) = clause else {
                 added.push(Vec::new());
                 continue;
             };
             call.function = self.functions.remove(&std::ptr::from_ref(call)).unwrap_or(call.function);
             let adaptations = self.arguments.remove(&std::ptr::from_ref(call)).unwrap_or_default();
-            added.push(adaptations.into_iter().map(|(at, it)| it.insert(call, at, vars)).collect());
+            added
+                .push(adaptations.into_iter().map(|(at, it)| it.insert(call, at, vars, constants)).collect());
         }
         let pairs = added.into_iter().zip(std::mem::take(clauses));
         clauses.extend(pairs.flat_map(|(added, clause)| added.into_iter().chain([clause])));
@@ -109,7 +122,13 @@ impl Edits {
 
 impl Adaptation {
     /// Replaces the argument of `call` at `position` with a new variable, and returns the clause that binds it.
-    fn insert(self, call: &mut Call, position: usize, vars: &mut Vec<Var>) -> Clause {
+    fn insert(
+        self,
+        call: &mut Call,
+        position: usize,
+        vars: &mut Vec<Var>,
+        constants: &mut Vec<Constant>,
+    ) -> Clause {
         let result = VarId(vars.len() as u32);
         let value = std::mem::replace(&mut call.args[position], Arg::Var(result));
         let (function, args) = match self {
@@ -118,9 +137,33 @@ impl Adaptation {
             Adaptation::ResolveLike(source, other) => {
                 (Function::Resolve, vec![Arg::Source(source), value, Arg::Var(other)])
             }
+            Adaptation::KeyIn(source) => (Function::Resolve, vec![Arg::Source(source), value, call.args[0]]),
+            Adaptation::ConvertLike(other, relation) => {
+                (Function::convert_like(relation), vec![value, Arg::Var(other)])
+            }
+            Adaptation::ConvertTo(ty, relation) => {
+                let id = ConstId(constants.len() as u32);
+                constants.push(Constant {
+                    form: sample(ty).expect("it was chosen for its sample"),
+                    structural: true,
+                });
+                (Function::convert_like(relation), vec![value, Arg::Const(id)])
+            }
         };
         // It is named like a nested call, so that it moves with the call that uses it.
         vars.push(Var { name: Symbol::new(format!("?_adapted({})", function.name())) });
         Clause::Function(Call { function, args, number: call.number, at: call.at }, Binding::Scalar(result))
+    }
+}
+
+/// A value of the type `ty`, if [`Adaptation::ConvertTo`] supports that.
+pub(super) fn sample(ty: ValueType) -> Option<Edn> {
+    match ty {
+        ValueType::Long => Some(Edn::long(0)),
+        ValueType::Double => Some(Edn::double(0.0)),
+        ValueType::BigDec => Some(Edn::bigdec(0.into())),
+        ValueType::Instant => Some(Edn::instant(0)),
+        ValueType::String => Some(Edn::string("")),
+        _ => None,
     }
 }

@@ -142,6 +142,14 @@ impl<'q> Inference<'q> {
         Some(attribute)
     }
 
+    /// The kind of what a function reads from the attribute `name`.
+    pub(super) fn stored_kind(&self, source: SourceId, name: ConstId) -> Option<Kind> {
+        Some(match self.attribute(source, name)?.value_type? {
+            ValueType::Ref => Kind::id(source),
+            ty => Kind::of(ty.into()),
+        })
+    }
+
     pub(super) fn attribute_of(&self, pattern: &Pattern, caller: Option<SourceId>) -> Option<&'q Attribute> {
         let Term::Const(name) = pattern.a() else { return None };
         self.attribute(self.database(pattern.source, caller)?, name)
@@ -386,16 +394,18 @@ impl<'q> Inference<'q> {
         Some(match (call.function, &call.args[..], binding) {
             (Function::Query, [Arg::Const(form), ..], _) => self.subqueries.get(form)?.result(binding, at)?,
             (Function::GetElse, [_, _, Arg::Const(name), default], Binding::Scalar(_)) => {
-                let stored = match self.attribute(source?, *name)?.value_type? {
-                    ValueType::Ref => Kind::id(source?),
-                    ty => Kind::of(ty.into()),
-                };
-                stored.or(argument(default))
+                self.stored_kind(source?, *name)?.or(argument(default))
             }
             (Function::Entid, _, Binding::Scalar(_)) | (Function::TxIds, _, Binding::Collection(_)) => {
                 Kind::id(source?)
             }
             (Function::GetSome, _, Binding::Tuple(_)) if at == 0 => Kind::id(source?),
+            (Function::GetSome, [_, _, names @ ..], Binding::Tuple(_)) => {
+                let kind = |arg: &Arg| {
+                    if let Arg::Const(name) = arg { self.stored_kind(source?, *name) } else { None }
+                };
+                names.iter().map(kind).collect::<Option<Vec<_>>>()?.into_iter().reduce(Kind::or)?
+            }
             (Function::TxData, _, Binding::Relation(_)) if matches!(at, 0 | 1 | 3) => Kind::id(source?),
             (Function::Fulltext, _, Binding::Relation(_)) if search::IDS.contains(&at) => {
                 Kind::position(source?)

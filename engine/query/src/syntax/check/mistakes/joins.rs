@@ -1,8 +1,10 @@
 //! Rejects variables and clauses that were meant to be joined with the rest of their query.
 //!
 //! A variable that occurs once is common and harmless, so it is rejected only together with further evidence: a similar
-//! name, an unused input, or clauses that share no variable with the others ([`products`]).
+//! name, an unused input, a namesake outside its subquery ([`correlation`]), or clauses that share no variable with the
+//! others ([`products`]).
 
+mod correlation;
 mod products;
 
 use annals_db::ValueType;
@@ -15,6 +17,7 @@ use super::types::{Relation, Types};
 use crate::syntax::ast::{Binding, Clause, Input, Not, Or, Query, Term, VarId, visit_clauses, visit_vars};
 use crate::syntax::check::InputShape;
 use crate::values::variable::VarSet;
+pub(crate) use correlation::check_correlation;
 
 struct Joins<'i, 'q> {
     inference: &'i Inference<'q>,

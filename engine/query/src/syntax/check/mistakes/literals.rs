@@ -56,9 +56,11 @@ fn check_terms(query: &Query, terms: &[Term]) -> Result<(), Error> {
         let arguments = Vec::from_iter(items.iter().map(Edn::to_string)).join(" ");
         let message =
             format!("{item} is inside a literal, so it is a symbol and not the value of the variable");
-        let hint = format!(
-            "bind the value first, with [({function} {arguments}) ?key], and write ?key in its place"
-        );
+        let is_call = matches!(&inner.node, Node::List(_))
+            && items[0].as_symbol().is_some()
+            && variable(&items[0]).is_none();
+        let call = if is_call { inner.to_string() } else { format!("({function} {arguments})") };
+        let hint = format!("bind the value first, with [{call} ?key], and write ?key in its place");
         return Err(Error::new(Code::InvalidClause, message).at(item.span).hint(hint));
     }
     Ok(())

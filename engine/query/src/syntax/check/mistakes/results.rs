@@ -4,6 +4,7 @@ use annals_db::ValueType;
 use annals_edn::{Edn, Node};
 
 use super::types::{Kind, Types};
+use crate::functions::conditionals::is_conditional;
 use crate::functions::window::WindowFunction;
 use crate::functions::{Aggregate, Function};
 use crate::values::datum::Datum;
@@ -41,6 +42,7 @@ const RESULTS: &[(Types, &[&str])] = &[
         "clojure.string/upper-case", "clojure.string/lower-case", "clojure.string/capitalize", "clojure.string/trim",
         "clojure.string/triml", "clojure.string/trimr", "clojure.string/trim-newline", "clojure.string/reverse",
         "clojure.string/join", "clojure.string/replace", "clojure.string/replace-first", "re-replace", ".replaceFirst",
+        "date-format",
     ]),
     (Types::of(&[ValueType::Instant]), &[
         "java.util.Date.", ".toInstant", "clojure.instant/read-instant-date", "date-trunc", "date-add",
@@ -68,9 +70,10 @@ const ARITHMETIC: &[&str] = &[
 pub(super) fn of_function(function: Function, args: &[Kind]) -> Kind {
     let name = function.name();
     match (name, args) {
-        ("ground" | "identity" | "or" | "and" | "coalesce" | "min" | "max", _) => one_of(args.iter()),
-        ("if" | "if-not" | "when" | "when-not", [_, values @ ..]) => one_of(values.iter()),
-        ("cond", _) => one_of(args.iter().skip(1).step_by(2)),
+        ("ground" | "identity" | "min" | "max", _) => one_of(args.iter()),
+        _ if is_conditional(function) => {
+            one_of(chosen_arguments(function, args.len()).into_iter().map(|at| &args[at]))
+        }
         (".divide" | ".remainder" | ".divideToIntegralValue", [x, y, ..]) => Kind::of(widest(&[*x, *y])),
         // The last argument of a method can be a math context.
         (".add" | ".subtract" | ".multiply", [x, y, _]) => Kind::of(widest(&[*x, *y])),
@@ -83,6 +86,16 @@ pub(super) fn of_function(function: Function, args: &[Kind]) -> Kind {
             let listed = RESULTS.iter().find(|(_, names)| names.contains(&name));
             listed.map_or(Kind::UNKNOWN, |(types, _)| Kind::of(*types))
         }
+    }
+}
+
+/// The positions of the arguments that a conditional can return. Any other function has none.
+pub(super) fn chosen_arguments(function: Function, count: usize) -> Vec<usize> {
+    match function.name() {
+        "or" | "and" | "coalesce" => (0..count).collect(),
+        "if" | "if-not" | "when" | "when-not" => (1..count).collect(),
+        "cond" => (1..count).step_by(2).collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -104,13 +117,16 @@ pub(super) fn of_aggregate(aggregate: Aggregate, values: Kind) -> Kind {
 /// The result of a window over values of the kind `values`.
 pub(super) fn of_window(function: &WindowFunction, values: Kind) -> Kind {
     match function {
-        WindowFunction::RowNumber | WindowFunction::Rank | WindowFunction::DenseRank => {
-            Kind::of(ValueType::Long.into())
-        }
-        WindowFunction::Shift(_, Datum::Nil) => values,
+        WindowFunction::RowNumber
+        | WindowFunction::Rank
+        | WindowFunction::DenseRank
+        | WindowFunction::Ntile(_) => Kind::of(ValueType::Long.into()),
+        WindowFunction::Shift(_, Datum::Nil)
+        | WindowFunction::FirstValue(_)
+        | WindowFunction::LastValue(_) => values,
+        WindowFunction::Shift(_, default) => values.or(Kind::of(Types::of_form(&default.to_edn()))),
         WindowFunction::Aggregate(aggregate, _) => of_aggregate(*aggregate, values),
         WindowFunction::Percentile(_) => Kind::of(ValueType::Double.into()),
-        _ => Kind::UNKNOWN,
     }
 }
 

@@ -6,18 +6,12 @@ use std::ops::BitOr;
 use annals_db::ValueType;
 use annals_edn::{Edn, Node};
 
+pub(crate) use crate::functions::conversion::Relation;
 use crate::syntax::ast::SourceId;
 
 /// A set of types. It says nothing about nil.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Types(u32);
-
-/// How two values are compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Relation {
-    Equality,
-    Order,
-}
 
 /// The knowledge about one variable in one conjunction. The default is a variable that nothing restricts.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -47,7 +41,7 @@ impl Types {
     pub(super) const NUMBERS: Types =
         Types(Types::INTEGERS.0 | Types::FLOATS.0 | Types::of(&[ValueType::BigDec]).0);
     /// Idents and lookup refs.
-    pub(super) const NAMES: Types = Types::of(&[ValueType::Keyword, ValueType::Tuple]);
+    pub(crate) const NAMES: Types = Types::of(&[ValueType::Keyword, ValueType::Tuple]);
 
     pub(super) const fn of(types: &[ValueType]) -> Types {
         match types {

@@ -44,6 +44,8 @@ pub(crate) struct Expected {
     pub usage: Use,
     /// Whether the value is a collection, whose elements or keys are used.
     pub of_elements: bool,
+    /// If it is compared with a tuple, the types of the first elements of that.
+    pub slots: Vec<Types>,
     /// What the value is matched or compared with.
     pub subject: Subject,
     pub span: Span,
@@ -91,7 +93,7 @@ struct Usage {
 
 impl Expected {
     pub(super) fn new(usage: Use, subject: Subject, span: Span) -> Expected {
-        Expected { usage, of_elements: false, subject, span }
+        Expected { usage, of_elements: false, slots: Vec::new(), subject, span }
     }
 
     pub(super) fn map_source(&mut self, map: impl Fn(SourceId) -> SourceId) {
@@ -161,7 +163,9 @@ impl Usages {
             for (expected, is_alternative) in &usage.expected {
                 has_required_use |= !(is_in_branch || *is_alternative || expected.is_constant());
                 let is_same = |known: &Expected| {
-                    known.usage == expected.usage && known.of_elements == expected.of_elements
+                    known.usage == expected.usage
+                        && known.of_elements == expected.of_elements
+                        && known.slots == expected.slots
                 };
                 if expected.is_constant() || !all.iter().any(is_same) {
                     all.push(expected.clone());
@@ -180,7 +184,7 @@ impl Usages {
     }
 }
 
-fn parts(binding: &Binding) -> Vec<(VarId, Part)> {
+pub(super) fn parts(binding: &Binding) -> Vec<(VarId, Part)> {
     let is_repeated = matches!(binding, Binding::Collection(_) | Binding::Relation(_));
     match binding {
         Binding::Tuple(slots) | Binding::Relation(slots) => {

@@ -126,7 +126,8 @@ impl<'g, 'c> Grouping<'g, 'c> {
     /// Each entity counts once, unless another column multiplies it. A count of its own group would always be 1.
     fn check_entity_count(&self, aggregated: Aggregated) -> Result<(), Error> {
         let entity = aggregated.value;
-        let is_group = self.groups.has(entity) && !self.model.determined_by([], Trust::Certain).has(entity);
+        let is_group =
+            self.determined_by([]).has(entity) && !self.model.determined_by([], Trust::Certain).has(entity);
         if self.determined_by([entity]).covers(if is_group { &self.rows } else { &self.basis }) {
             return Ok(());
         }

@@ -32,11 +32,21 @@ fn ignore_warning_comment(text: &str) -> Option<Span> {
     if !text.contains(IGNORE_WARNING) {
         return None;
     }
-    let (mut is_in_string, mut bytes) = (false, text.bytes().enumerate());
+    let (mut is_in_string, mut is_in_query) = (false, false);
+    let mut bytes = text.bytes().enumerate();
     while let Some((start, byte)) = bytes.next() {
         match byte {
             b'\\' => _ = bytes.next(),
-            b'"' => is_in_string = !is_in_string,
+            b'"' => {
+                // A string that holds a subquery has comments of its own.
+                let is_query =
+                    text[start + 1..].trim_start().trim_start_matches(['[', '{']).starts_with(":find");
+                match (is_in_string, is_in_query) {
+                    (false, true) => is_in_query = false,
+                    (false, false) if is_query => is_in_query = true,
+                    _ => is_in_string = !is_in_string,
+                }
+            }
             b';' if !is_in_string => {
                 let end = bytes.find(|(_, byte)| *byte == b'\n').map_or(text.len(), |(end, _)| end);
                 if text[start..end].trim_start_matches([';', ' ', '\t']).starts_with(IGNORE_WARNING) {

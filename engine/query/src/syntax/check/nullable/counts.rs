@@ -2,8 +2,9 @@
 
 use annals_edn::{Dialect, Edn, Symbol};
 
-use super::{arguments, matched, receives_nil};
+use super::{arguments, matched};
 use crate::functions::Function;
+use crate::functions::conditionals::accepts_nil;
 use crate::syntax::ast::{
     Arg, Call, Clause, ConstId, Constant, FindShape, Input, OptionalClause, Or, Query, VarId,
 };
@@ -92,7 +93,9 @@ fn requires_input(query: &Query, index: usize) -> bool {
 /// Whether `clauses` have no solution if the variables `missing` are nil.
 fn requires(clauses: &[Clause], mut missing: VarSet) -> bool {
     let is_skipped = |call: &Call, missing: &VarSet| {
-        call.function != Function::Query && !receives_nil(call) && call.vars().any(|var| missing.has(var))
+        call.function != Function::Query
+            && !accepts_nil(call.function)
+            && call.vars().any(|var| missing.has(var))
     };
     loop {
         let before = missing.clone();

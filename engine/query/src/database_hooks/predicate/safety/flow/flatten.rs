@@ -154,9 +154,7 @@ impl Flattener<'_> {
         let mut written = Vec::with_capacity(clauses.len());
         for clause in clauses {
             match clause {
-                Clause::Function(call, Binding::Scalar(result))
-                    if matches!(call.function, Function::Resolve | Function::Members) =>
-                {
+                Clause::Function(call, Binding::Scalar(result)) if call.function.is_adaptation() => {
                     let value = self.arg(call.args[usize::from(call.function.reads())], scope);
                     scope.vars.insert(*result, value);
                 }

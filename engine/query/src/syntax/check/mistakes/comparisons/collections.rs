@@ -11,13 +11,26 @@ use crate::syntax::check::mistakes::conversion::incomparable;
 use crate::syntax::check::mistakes::types::{Kind, Relation, Types};
 
 impl<'q> Checker<'_, 'q> {
-    /// If the argument at `own` is a computed tuple, compares its variables with the elements of the one at `other`.
+    /// If the argument at `own` is a stored or computed tuple, compares its elements with those of the one at `other`.
     pub(super) fn tuple_elements(
         &mut self,
         site: Site<'_, 'q>,
         (own, other): (usize, usize),
         relation: Relation,
     ) -> Result<(), Error> {
+        if let Arg::Var(key) = site.call.args[own]
+            && let Some(&stored) = self.stored_tuples.get(&key)
+        {
+            if let Arg::Const(id) = site.call.args[other]
+                && let Some(slots) = self.constant(id).as_seq()
+            {
+                let converted = self.literal_slots(slots, stored, relation)?;
+                self.replace_if_changed(id, converted);
+            } else if let Some(call) = self.tuple(site.call.args[other]) {
+                self.computed_slots(Site { call, ..site }, key, stored, relation)?;
+            }
+            return Ok(());
+        }
         let Some(tuple) = self.tuple(site.call.args[own]) else { return Ok(()) };
         let inside = Site { call: tuple, ..site };
         if let Arg::Const(id) = site.call.args[other] {
@@ -105,8 +118,23 @@ impl<'q> Checker<'_, 'q> {
         (kind.entities().is_some() && !kind.may_be_name()).then_some(target)
     }
 
+    /// The types of the elements of `target`, as far as it is known to be a tuple of them.
+    pub(super) fn element_types(&self, site: Site<'_, 'q>, target: Target) -> Vec<Types> {
+        if target.kind.types() != Types::VECTOR {
+            return Vec::new();
+        }
+        if let Some(stored) = self.stored_tuples.get(&target.var) {
+            return self.slot_types(*stored);
+        }
+        let types = |arg: &Arg| match *arg {
+            Arg::Var(var) => site.scope.copy(var).types(),
+            Arg::Const(_) | Arg::Source(_) => Types::ANY,
+        };
+        self.tuple(Arg::Var(target.var)).map_or_default(|call| call.args.iter().map(types).collect())
+    }
+
     /// The call that builds the tuple `arg`.
-    fn tuple(&self, arg: Arg) -> Option<&'q Call> {
+    pub(super) fn tuple(&self, arg: Arg) -> Option<&'q Call> {
         let Arg::Var(var) = arg else { return None };
         let (call, Binding::Scalar(_)) = (*self.binders.get(&var)?)? else { return None };
         (call.function == Function::Tuple || matches!(call.function.name(), "vector" | "list"))

@@ -1,15 +1,19 @@
 //! Finds the comparisons whose operands can have different types with the same meaning, such as `4` and `4M`, and
-//! makes them compare by value ([`crate::functions::by_value`]). The others keep the functions that the planner knows.
+//! makes them compare by value ([`crate::functions::by_value`]), or converts one operand in each row.
 
 use annals_db::ValueType;
 use annals_edn::{Edn, Node};
 
 use super::Checker;
-use super::operands::Site;
+use super::operands::{Site, keys};
+use crate::functions::Function;
 use crate::functions::by_value::Idents;
-use crate::syntax::ast::Arg;
+use crate::functions::conversion::spelled_instant;
+use crate::syntax::ast::{Arg, Binding, VarId};
 use crate::syntax::check::mistakes::conversion::{Conversion, convert};
+use crate::syntax::check::mistakes::edits::{Adaptation, sample};
 use crate::syntax::check::mistakes::types::{Relation, Types};
+use crate::values::variable::VarSet;
 
 impl<'q> Checker<'_, 'q> {
     /// Adapts the comparison of the arguments at `left` and `right`, if their types can differ.
@@ -20,7 +24,12 @@ impl<'q> Checker<'_, 'q> {
         relation: Relation,
     ) {
         let (x, y) = (site.call.args[left], site.call.args[right]);
-        if !self.compare_by_value(site, (x, y), relation) || relation == Relation::Order {
+        self.convert_unknown(site, (left, right), relation);
+        self.convert_unknown(site, (right, left), relation);
+        if !self.compare_by_value(site, (x, y), relation)
+            || relation == Relation::Order
+            || self.are_of_rows(x, y)
+        {
             return;
         }
         if let (Some(first), Some(second)) =
@@ -42,7 +51,10 @@ impl<'q> Checker<'_, 'q> {
         let (Some(left), Some(right)) = (self.operand_types(site, x), self.operand_types(site, y)) else {
             return false;
         };
-        let idents = if self.has_database() { Idents::Resolved } else { Idents::Unresolved };
+        // Resolving each side by the other would keep the planner from joining them.
+        let is_unresolved = left == Types::ANY && right == Types::ANY && self.are_of_rows(x, y);
+        let idents =
+            if self.has_database() && !is_unresolved { Idents::Resolved } else { Idents::Unresolved };
         let can_differ = |own: Types, other: Types, arg: Arg| match (own, relation) {
             (Types::ANY, _) if other == Types::ANY => !self.is_join(x, y),
             // An input is tested against a variable of a known type, and can be the bound of an index.
@@ -63,6 +75,98 @@ impl<'q> Checker<'_, 'q> {
         let Some(function) = site.call.function.by_value(idents).filter(|_| is_mixed) else { return false };
         self.edits.compare_by_value(site.call, function);
         true
+    }
+
+    /// If only a row reveals the type of the argument at `own`, converts it, or the string at `other`, in each row.
+    fn convert_unknown(&mut self, site: Site<'_, 'q>, (own, other): (usize, usize), relation: Relation) {
+        let (Arg::Var(var), operand) = (site.call.args[own], site.call.args[other]) else { return };
+        let kind = site.scope.kind(var);
+        let text = if let Arg::Const(id) = operand { self.constant(id).as_str() } else { None };
+        let query = self.inference.query;
+        if !self.is_computed_unknown(site, var) {
+            let is_of_any_attribute = kind.held.is_none() && !kind.is_entity && kind.source.is_some();
+            if is_of_any_attribute && relation == Relation::Order && text.and_then(spelled_instant).is_some()
+            {
+                self.edits.adapt(query, site.call, other, Adaptation::ConvertLike(var, Relation::Equality));
+            }
+            return;
+        }
+        // A query that tells the types apart itself can order any values.
+        let is_lenient = site.scope.is_alternative || self.usages.type_tested.has(var);
+        let conversion = if is_lenient { Relation::Equality } else { relation };
+        if text.is_some() {
+            return self.edits.adapt(query, site.call, other, Adaptation::ConvertLike(var, conversion));
+        }
+        let types = self.operand_types(site, operand).unwrap_or(Types::ANY);
+        let ty = match relation {
+            Relation::Order if types != Types::NONE && types.is_within(Types::NUMBERS) => {
+                Some(ValueType::Long)
+            }
+            _ => types.stored().next().filter(|ty| types == (*ty).into() && sample(*ty).is_some()),
+        };
+        let is_needed = match (relation, ty) {
+            (Relation::Order, _) => !is_lenient || ty == Some(ValueType::Instant),
+            // A literal number is compared by value, and no number is read as a string.
+            (Relation::Equality, _) => {
+                ty != Some(ValueType::String)
+                    && (matches!(operand, Arg::Var(_)) || ty == Some(ValueType::Instant))
+            }
+        };
+        // An element of a collection can be nil, which no call can return.
+        if let (true, Some(ty), Some(Some((_, Binding::Scalar(_))))) = (is_needed, ty, self.binders.get(&var))
+        {
+            self.edits.adapt(query, site.call, own, Adaptation::ConvertTo(ty, conversion));
+        }
+    }
+
+    /// Makes the key of `contains?` or `get` find its other forms, if they can be in the collection.
+    pub(super) fn key_by_meaning(&mut self, site: Site<'_, 'q>) {
+        let (collection, key @ Arg::Var(var)) = (site.call.args[0], site.call.args[1]) else { return };
+        let is_unknown = self.operand_types(site, key) == Some(Types::ANY);
+        let is_needed = match collection {
+            Arg::Var(all) => {
+                let is_reference =
+                    site.scope.kind(var).entities().is_some() && site.call.function.name() == "get";
+                (is_unknown || is_reference)
+                    && site.scope.kind(all).types().meets(Types::KEYED | Types::VECTOR)
+            }
+            Arg::Const(id) => {
+                let keys = keys(self.constant(id)).unwrap_or_default();
+                self.is_computed_unknown(site, var)
+                    && keys.iter().any(|key| Types::of_form(key).meets(Types::NUMBERS))
+                    && !keys.iter().any(|key| key.is_nil())
+            }
+            Arg::Source(_) => false,
+        };
+        if let (true, Some(target)) = (is_needed, self.target(site, 1, Relation::Equality))
+            && let Some(source) = self.likely_database(site, target)
+        {
+            self.edits.adapt(self.inference.query, site.call, 1, Adaptation::KeyIn(site.source(source)));
+        }
+    }
+
+    /// Whether a function binds `var`, and can return any type. A claim has its own rules, by which it fails closed.
+    fn is_computed_unknown(&self, site: Site<'_, 'q>, var: VarId) -> bool {
+        self.operand_types(site, Arg::Var(var)) == Some(Types::ANY)
+            && matches!(self.binders.get(&var), Some(Some((call, _))) if call.function != Function::Claim)
+    }
+
+    /// Whether both are computed from rows, and not only from scalar inputs.
+    fn are_of_rows(&self, x: Arg, y: Arg) -> bool {
+        let is_of_rows = |arg: Arg| {
+            let (mut open, mut seen) = (vec![arg], VarSet::default());
+            while let Some(arg) = open.pop() {
+                let Arg::Var(var) = arg else { continue };
+                if self.stored.has(var) || self.repeated.contains_key(&var) {
+                    return true;
+                }
+                if let (true, Some(Some((call, _)))) = (seen.add(var), self.binders.get(&var)) {
+                    open.extend(&call.args);
+                }
+            }
+            false
+        };
+        is_of_rows(x) && is_of_rows(y)
     }
 
     /// `None` for an entity, and for stored values of any type, which keep their total order.

@@ -5,8 +5,9 @@ use annals_edn::{Edn, Error, Node};
 
 use super::mixed::add_other_numbers;
 use super::{Checker, mismatch};
+use crate::functions::conversion::keyword;
 use crate::syntax::ast::{Arg, Call, Clause, ConstId, Query, SourceId, VarId};
-use crate::syntax::check::mistakes::conversion::{Conversion, convert, incomparable, keyword};
+use crate::syntax::check::mistakes::conversion::{Conversion, convert, incomparable};
 use crate::syntax::check::mistakes::edits::Adaptation;
 use crate::syntax::check::mistakes::inference::Scope;
 use crate::syntax::check::mistakes::types::{Kind, Relation, Types};
@@ -44,14 +45,16 @@ impl<'q> Checker<'_, 'q> {
     pub(super) fn membership(&mut self, site: Site<'_, 'q>) -> Result<(), Error> {
         let target = self.target(site, 1, Relation::Equality);
         match site.call.args[0] {
-            Arg::Const(id) => self.literal_collection(site, id, target),
+            Arg::Const(id) => self.literal_collection(site, id, target)?,
             Arg::Var(collection) => {
                 self.entity_key(site.call);
                 self.variable_collection(site, collection, target);
-                self.key_among_references(site, collection)
+                self.key_among_references(site, collection)?;
             }
-            Arg::Source(_) => Ok(()),
+            Arg::Source(_) => {}
         }
+        self.key_by_meaning(site);
+        Ok(())
     }
 
     fn compare_neighbors(&mut self, site: Site<'_, 'q>, relation: Relation) -> Result<(), Error> {
@@ -84,7 +87,13 @@ impl<'q> Checker<'_, 'q> {
     /// A rule that tests the type of a parameter is written for more types than its callers pass.
     fn kind(&self, site: Site<'_, 'q>, var: VarId) -> Kind {
         let kind = site.scope.kind(var);
-        if self.usages.type_tested.has(var) { Kind { source: kind.source, ..Kind::default() } } else { kind }
+        let is_certain =
+            !kind.is_inherited && !site.scope.is_alternative && kind.types().stored().count() == 1;
+        if self.usages.type_tested.has(var) && !is_certain {
+            Kind { source: kind.source, ..Kind::default() }
+        } else {
+            kind
+        }
     }
 
     /// Compares `var`, which is the argument at `position`, with `target`.
@@ -110,7 +119,8 @@ impl<'q> Checker<'_, 'q> {
         }
         match target.usage() {
             Some(usage) => {
-                let expected = self.expected(usage, target.var, site.call.at.0);
+                let slots = self.element_types(site, target);
+                let expected = Expected { slots, ..self.expected(usage, target.var, site.call.at.0) };
                 self.usages.expect(var, expected, site.is_alternative);
             }
             None => self.usages.add_open_use(var),
@@ -314,7 +324,7 @@ impl<'q> Checker<'_, 'q> {
     }
 
     /// A reference that an input brings is taken for one of the first database.
-    fn likely_database(&self, site: Site<'_, 'q>, target: Target) -> Option<SourceId> {
+    pub(super) fn likely_database(&self, site: Site<'_, 'q>, target: Target) -> Option<SourceId> {
         target.kind.source.or(site.scope.caller).or_else(|| self.first_database())
     }
 
@@ -326,10 +336,16 @@ impl<'q> Checker<'_, 'q> {
 
     /// Resolves the argument at `position`: in every row, or in those in which `like` is a reference.
     fn resolve(&mut self, site: Site<'_, 'q>, position: usize, source: SourceId, like: Option<VarId>) {
-        // Each call of a rule can read another database.
-        let source = if site.scope.caller == Some(source) { SourceId::CALLER } else { source };
+        let source = site.source(source);
         let adaptation = like.map_or(Adaptation::Resolve(source), |var| Adaptation::ResolveLike(source, var));
         self.edits.adapt(self.inference.query, site.call, position, adaptation);
+    }
+}
+
+impl Site<'_, '_> {
+    /// How a clause here names `source`. Each call of a rule can read another database.
+    pub(super) fn source(self, source: SourceId) -> SourceId {
+        if self.scope.caller == Some(source) { SourceId::CALLER } else { source }
     }
 }
 
