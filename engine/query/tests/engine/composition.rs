@@ -390,11 +390,19 @@ fn random_queries_have_the_same_rows_in_every_order() {
 
 #[test]
 fn str_boolean_and_blank_receive_a_missing_value() {
-    assert_in_every_order(&[
+    let db = staff();
+    let cases = [
         (case("?s", &[NAME, MANAGER, "[(str ?n \"<\" ?mn) ?s]"]), "[A<][B<A][C<B][D<]"),
         (case("?n ?has", &[NAME, MANAGER, "[(boolean ?mn) ?has]"]), "[A false][B true][C true][D false]"),
         (case("?n", &[NAME, MANAGER, "[(clojure.string/blank? ?mn)]"]), "[A][D]"),
-    ]);
+    ];
+    for (case, expected) in cases {
+        assert!(case.departs(&db), "{}", case.text());
+        for seed in annals_seeds::seeds(0..16) {
+            let shuffled = case.shuffled(&mut Random(seed));
+            assert_eq!(shuffled.rows(&db, Dialect::Native, true).unwrap(), expected, "{}", shuffled.text());
+        }
+    }
 }
 
 #[test]

@@ -56,7 +56,7 @@ const SHAPES: [(&str, &str); 20] = [
     ),
     (
         "condition-join",
-        "?h ?s :where [?h :h/number ?n] [?s :s/amount ?a] [(= (max ?n 0.5) ?a)]",
+        "?h ?s :where [?h :h/number ?n] [?s :s/amount ?a] [(= (max (+ ?n 715) 0.5) ?a)]",
     ),
     (
         "condition-join",

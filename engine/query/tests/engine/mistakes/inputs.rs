@@ -138,7 +138,7 @@ fn the_arguments_of_a_transaction_function_are_tested_and_resolved() {
 #[test]
 fn the_elements_of_a_tuple_are_treated_like_single_values() {
     let db = shop();
-    let after = "[?o :order/placed ?t] [(> (tuple ?t ?n) ?x)]";
+    let after = "[?o :order/placed ?t] [(tuple ?t ?n) ?k] [(> ?k ?x)]";
     let rejected = [
         (after, "[\"2020-06-01\" 0]", "#inst"),
         ("[?o :order/key ?x]", "[:status/paid 1]", "(entid $ :status/paid)"),

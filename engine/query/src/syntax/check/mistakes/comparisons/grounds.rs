@@ -28,9 +28,7 @@ impl Checker<'_, '_> {
             if kind.is_inherited || scope.is_alternative {
                 // The parameter of a rule has its uses in the callers, and a branch can bind a marker such as `:none`.
                 let outer = scope.outer.map(|outer| outer.kind(var)).filter(|kind| kind.is_inherited);
-                if let Some(source) =
-                    outer.filter(|kind| kind.held.is_none()).and_then(|kind| kind.entities())
-                {
+                if let Some(source) = outer.filter(|kind| kind.is_entity).and_then(|kind| kind.source) {
                     let expected = vec![Expected::new(Use::Entity(source), Subject::Value, call.at.0)];
                     let mut form = self.constant(constant).clone();
                     let tests = values(&mut form, part).into_iter();
