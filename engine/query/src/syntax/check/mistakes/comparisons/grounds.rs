@@ -6,6 +6,7 @@ use super::Checker;
 use crate::functions::Function;
 use crate::syntax::ast::{Arg, Binding, Call, ConstId, Input, VarId};
 use crate::syntax::check::mistakes::inference::Scope;
+use crate::syntax::check::mistakes::types::Kind;
 use crate::syntax::check::mistakes::usage::{Expected, LiteralTest, Part, Subject, Use, parts};
 use crate::values::variable::VarSet;
 
@@ -24,11 +25,10 @@ impl Checker<'_, '_> {
             return noted;
         };
         for (var, part) in parts(binding) {
-            let kind = scope.kind(var);
-            if kind.is_inherited || scope.is_alternative {
-                // The parameter of a rule has its uses in the callers, and a branch can bind a marker such as `:none`.
-                let outer = scope.outer.map(|outer| outer.kind(var)).filter(|kind| kind.is_inherited);
-                if let Some(source) = outer.filter(|kind| kind.is_entity).and_then(|kind| kind.source) {
+            let parameter = scope.outer.map(|outer| outer.kind(var)).filter(|kind| kind.is_inherited);
+            // The parameter of a rule has its uses in the callers, and a branch can bind a marker such as `:none`.
+            if parameter.is_some() || scope.is_alternative {
+                if let Some(Kind { is_entity: true, source: Some(source), .. }) = parameter {
                     let expected = vec![Expected::new(Use::Entity(source), Subject::Value, call.at.0)];
                     let mut form = self.constant(constant).clone();
                     let tests = values(&mut form, part).into_iter();
