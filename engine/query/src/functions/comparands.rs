@@ -2,7 +2,7 @@
 //! that `not=` must keep.
 
 use annals_db::{Db, Value, ValueType};
-use annals_edn::{Error, Symbol};
+use annals_edn::{Error, Keyword, Symbol};
 
 use super::collections::find;
 use super::conversion::{Relation, number};
@@ -19,6 +19,12 @@ use crate::values::number::Number;
 pub(crate) fn resolve(db: &Db, datum: &Datum, other: Option<&Datum>) -> Result<Datum, Error> {
     let may_be_name = |datum: &Datum| !matches!(datum, Datum::Value(Value::Ref(_) | Value::Long(_)));
     Ok(match datum {
+        Datum::Value(Value::Keyword(name))
+            if let Some(pulled) = other
+                && is_pulled(db, name, pulled)? =>
+        {
+            pulled.clone()
+        }
         _ if let Some(collection @ (Datum::Set(_) | Datum::Map(_))) = other => key_in(db, datum, collection)?,
         // The stand-in for nil must differ from `other`, unless that is nil too.
         Datum::Nil => Datum::bool(other == Some(&Datum::bool(false))),
@@ -42,6 +48,21 @@ pub(crate) fn members(collection: &Datum) -> Datum {
         }
         _ => collection.clone(),
     }
+}
+
+/// Whether `datum` is the entity `name` as a pull returns it: its id as a long, or a map with that id. The ids of attributes
+/// are too small to be told from other numbers.
+fn is_pulled(db: &Db, name: &Keyword, datum: &Datum) -> Result<bool, Error> {
+    let id = match datum {
+        Datum::Value(Value::Long(_)) => Some(datum.clone()),
+        Datum::Map(_) => find(datum, &Value::Keyword(Keyword::new("db/id")).into())?,
+        _ => return Ok(false),
+    };
+    let id = id.and_then(|id| id.value()?.as_ref().as_integer());
+    Ok(db
+        .schema()
+        .entid(name)
+        .is_some_and(|e| id == Some(e.as_long()) && db.schema().attribute_of(name).is_none()))
 }
 
 /// The form of `key` that `collection` has: an entity as its id or its ident, or a number of another type.

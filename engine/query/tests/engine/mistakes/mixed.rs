@@ -141,6 +141,11 @@ fn a_computed_value_of_any_type_is_compared_by_its_meaning() {
         (r#"[(:order/placed ?m) ?t] [(< ?t "2020-06-01")]"#, "[1]"),
         (r#"[(get-some $ ?o :order/shipped :order/placed) [_ ?t]] [(< ?t "2020-06-01")]"#, "[1]"),
         (r#"[(:order/kind ?m) ?k] [(!= ?k "gift")]"#, "[1]"),
+        ("[(pull $ [:order/status] ?o) ?p] [(:order/status ?p) ?s] [(!= ?s :status/paid)]", "[2]"),
+        (
+            "[(pull $ [:order/status] ?o) ?p] [(get-in ?p [:order/status :db/id]) ?s] [(= ?s :status/paid)]",
+            "[1 3]",
+        ),
         ("[(:order/price ?m) ?p] (not [(contains? #{9} ?p)])", "[1 3]"),
         ("[?o :order/price ?p] [(= ?p (first (vector 9 ?n)))]", "[2]"),
         (r#"[(> (first (clojure.string/split (str 2 "," ?n) #",")) ?n)]"#, "[1]"),

@@ -394,7 +394,13 @@ impl<'q> Inference<'q> {
         Some(match (call.function, &call.args[..], binding) {
             (Function::Query, [Arg::Const(form), ..], _) => self.subqueries.get(form)?.result(binding, at)?,
             (Function::GetElse, [_, _, Arg::Const(name), default], Binding::Scalar(_)) => {
-                self.stored_kind(source?, *name)?.or(argument(default))
+                let stored = self.stored_kind(source?, *name)?;
+                let name =
+                    if let Arg::Const(id) = default { self.query.constant(*id).as_keyword() } else { None };
+                let is_ident =
+                    name.is_some_and(|name| source.and_then(|it| self.schema(it)?.entid(name)).is_some());
+                // An ident is replaced with its id.
+                if stored.is_entity && is_ident { stored } else { stored.or(argument(default)) }
             }
             (Function::Entid, _, Binding::Scalar(_)) | (Function::TxIds, _, Binding::Collection(_)) => {
                 Kind::id(source?)
