@@ -7,7 +7,7 @@
 //!
 //! Layout: [`read`] queries, pulls, indexes and the log; [`live`] subscriptions; `write` transactions; `catalog` the list of databases;
 //! `admin` the server's status; `activity` running queries, their statistics and log levels; `access` keys, grants and
-//! the cluster version; `writer` the choice between stores and a cluster for every change.
+//! the cluster version; `position` what a client has seen; `writer` the choice between stores and a cluster for every change.
 
 mod access;
 mod activity;
@@ -15,6 +15,7 @@ pub(crate) mod admin;
 mod catalog;
 pub mod follow;
 pub mod live;
+mod position;
 pub mod read;
 mod write;
 mod writer;

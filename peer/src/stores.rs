@@ -103,6 +103,12 @@ impl Stores {
         &self.0.catalog
     }
 
+    /// Whether `name` has been opened from something other than its own log, such as a backup.
+    #[must_use]
+    pub fn is_copy(&self, name: &str) -> bool {
+        matches!(self.opened(name), Some(Entry::Copy(_) | Entry::Intact(_)))
+    }
+
     /// The database of that name, opened or refreshed as necessary.
     pub(crate) async fn database(
         &self,

@@ -29,7 +29,8 @@ FETCH = """async ([url, options]) => {
 FOLLOW = """url => new Promise((opened, failed) => {
     const source = new EventSource(url);
     window.received = [];
-    source.onmessage = event => received.push([event.lastEventId, JSON.parse(event.data).datoms.at(-1)[2]]);
+    source.onmessage = event =>
+        received.push([event.lastEventId.split(".")[1], JSON.parse(event.data).datoms.at(-1)[2]]);
     source.onopen = () => opened();
     source.onerror = () => failed(new Error("the feed did not open"));
 })"""

@@ -26,6 +26,11 @@ def feed(database, headers=None, **parameters):
         yield next(rest), rest
 
 
+def t_of(event):
+    """The t in the position that is the id of an event."""
+    return int(event["id"].split(".")[1])
+
+
 def isbns(event):
     return [datom[2] for datom in json.loads(event["data"])["datoms"] if datom[1] == "book/isbn"]
 
@@ -136,16 +141,16 @@ def test_an_etag_changes_with_everything_that_the_response_depends_on(server):
 def test_the_feed_has_one_event_for_each_transaction(server):
     books = Database.create(server.web, BOOK_SCHEMA, book("b2"), book("b3"))
     with feed(books) as (first, events):
-        assert first == {"": "connected", "retry": "1000", "id": "3"}
+        assert first == {"": "connected", "retry": "1000", "id": first["id"]} and t_of(first) == 3
         report = books.transact(book("line\nbreak"))
         event = next(events)
-        assert event["id"] == "4" and json.loads(event["data"]) == {key: report[key] for key in ["t", "tx", "datoms"]}
+        assert t_of(event) == 4 and json.loads(event["data"]) == {key: report[key] for key in ["t", "tx", "datoms"]}
     with feed(books, after=1) as (first, events):
-        assert "id" not in first and [next(events)["id"] for _ in range(3)] == ["2", "3", "4"]
+        assert t_of(first) == 1 and [t_of(next(events)) for _ in range(3)] == [2, 3, 4]
     anonymous = books.at(server.web.with_key(None))
     with feed(anonymous, {"last-event-id": "3"}, after=1, typed=True, access_token=server.key) as (_, events):
         event = next(events)
-        assert (event["id"], json.loads(event["data"])["datoms"][1][1]) == ("4", {"#keyword": "book/isbn"})
+        assert (t_of(event), json.loads(event["data"])["datoms"][1][1]) == (4, {"#keyword": "book/isbn"})
     problem(anonymous.get("changes", access_token="wrong"), 401, "UNAUTHENTICATED")
     assert server.key not in server.log()
     assert problem(books.get("changes", after=5), 400, "INVALID_ARGUMENT")["details"] == {"basis": "4"}
@@ -153,6 +158,23 @@ def test_the_feed_has_one_event_for_each_transaction(server):
     problem(books.get("changes", incarnation=str(uuid.uuid4())), 404, "DB_NOT_FOUND")
     problem(Database(server.web, "missing").get("changes"), 404, "DB_NOT_FOUND")
     assert books.get("changes", filters=["(no/such? ?e)"]).json["place"]["field"] == "filters[0]"
+
+
+def test_a_feed_continues_only_from_a_position_of_its_history(server):
+    books = Database.create(server.web, BOOK_SCHEMA, book("b2"))
+    position = books.get("query", query=ISBNS).headers["annals-position"]
+    books.transact(book("b3"))
+    books.transact(book("b4"))
+    with feed(books, after=position) as (first, events):
+        event = next(events)
+        assert "id" not in first and isbns(event) == ["b3"]
+    with feed(books, {"last-event-id": event["id"]}, after=position) as (_, events):
+        assert isbns(next(events)) == ["b4"]
+    incarnation, t, mark = event["id"].split(".")
+    for lost in [f"{incarnation}.9.{mark}", f"{incarnation}.{t}.{'1' * 16}", f"{'1' * 32}.{t}.{mark}"]:
+        with feed(books, after=lost) as (first, events):
+            assert (first["event"], json.loads(first["data"])["code"], list(events)) == ("problem", "DIVERGED", [])
+    problem(books.get("changes", after=f"{incarnation}.x"), 400, "INVALID_ARGUMENT")
 
 
 def test_a_transaction_of_many_chunks_is_one_event(server):
@@ -198,7 +220,7 @@ def test_idle_feeds_hold_no_worker_and_end_on_drain(cluster):
         feeds = [stack.enter_context(feed(books.at(peer.web)))[1] for _ in range(20)]
         wait_for("no read is running", lambda: f'"{books.name}"' not in cluster.annals("top", "--format", "json"))
         books.transact(book("b1"))
-        assert [next(events)["id"] for events in feeds] == ["2"] * 20
+        assert [t_of(next(events)) for events in feeds] == [2] * 20
         peer.stop()
         assert [next(events, "ended") for events in feeds] == ["ended"] * 20
 

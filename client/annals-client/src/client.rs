@@ -23,7 +23,7 @@ use crate::profile::Profile;
 use crate::read_level::ReadLevel;
 use crate::results::{Results, Source};
 use crate::routes::Policy;
-use crate::session_basis::{Basis, SessionBasis};
+use crate::session_basis::{SessionBasis, position};
 use crate::trace_context::traced;
 use crate::unknown_outcomes::screen;
 use crate::whole_results::WholeResults;
@@ -43,7 +43,7 @@ pub struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) level: ReadLevel,
     /// The state of a read token.
-    pub(crate) required: Option<Arc<Basis>>,
+    pub(crate) required: Option<Arc<v1::Position>>,
     /// Set in a client that makes one read of a serializable transaction.
     pub(crate) transaction: Option<Arc<TransactionRead>>,
 }
@@ -168,8 +168,9 @@ impl Client {
     /// # Errors
     /// Any error in the query, with its span; `UNREACHABLE` if no peer server responds in time.
     pub async fn query(&self, database: &str, query: &str, args: &[String], read: &Read) -> Result<Results> {
+        let floor = self.floor_of(database, read);
         let request = self.query_request(database, query, args, read);
-        Results::open(self.clone(), database, Source::Query(request)).await
+        Results::open(self.clone(), database, Source::Query(request), floor).await
     }
 
     pub(crate) fn query_request(
@@ -200,6 +201,7 @@ impl Client {
         components: &[String],
         read: &Read,
     ) -> Result<Results> {
+        let floor = self.floor_of(database, read);
         let request = v1::DatomsRequest {
             database: Some(self.value(database, read)),
             index: index.into(),
@@ -208,7 +210,7 @@ impl Client {
             options: Some(options_of(read)),
             ..v1::DatomsRequest::default()
         };
-        Results::open(self.clone(), database, Source::Datoms(request)).await
+        Results::open(self.clone(), database, Source::Datoms(request), floor).await
     }
 
     /// Reads the transaction log, starting at `from` (inclusive) and ending at `to` (exclusive).
@@ -222,6 +224,7 @@ impl Client {
         to: Option<v1::TimePoint>,
         read: &Read,
     ) -> Result<Results> {
+        let floor = self.floor_of(database, read);
         let value = self.value(database, read);
         let request = v1::LogRequest {
             database: Some(value),
@@ -230,7 +233,7 @@ impl Client {
             options: Some(options_of(read)),
             ..v1::LogRequest::default()
         };
-        Results::open(self.clone(), database, Source::Log(request)).await
+        Results::open(self.clone(), database, Source::Log(request), floor).await
     }
 
     /// Pulls `pattern` for each of `entities`, which are EDN strings. Returns one value per entity, which is nil if the
@@ -245,6 +248,7 @@ impl Client {
         entities: &[String],
         read: &Read,
     ) -> Result<Vec<Edn>> {
+        let floor = self.floor_of(database, read);
         let timeout = timeout_of(&read.options);
         let request = v1::PullRequest {
             database: Some(self.value(database, read)),
@@ -261,7 +265,7 @@ impl Client {
             .await
             .map_err(|error| self.note_failure(database, error))?;
         if read.with.is_empty() {
-            self.note_read(database, &response.incarnation, response.basis_t);
+            self.note_read(database, position(&response.incarnation, response.basis_t, response.mark), floor);
         }
         self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
@@ -303,7 +307,7 @@ impl Client {
     pub(crate) fn record_database(&self, database: Option<v1::DatabaseInfo>) -> Result<v1::DatabaseInfo> {
         let database =
             database.ok_or_else(|| Error::new(Code::Internal, "the response does not include a database"))?;
-        self.shared.basis.record_write(&database.name, &database.incarnation, database.t);
+        self.shared.basis.record_write(&database.name, position(&database.incarnation, database.t, 0), None);
         Ok(database)
     }
 
@@ -346,11 +350,16 @@ impl Client {
         timeout: Duration,
     ) -> Result<v1::SyncResponse> {
         let request = v1::SyncRequest { database: database.to_string(), t, timeout_ms: millis(timeout) };
+        let floor = self.shared.basis.of(database).filter(|_| t.is_none());
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             databases(channel).sync(request).await
         })
         .await?;
-        self.shared.basis.record(database, &response.incarnation, response.t);
+        self.shared.basis.record(
+            database,
+            position(&response.incarnation, response.t, response.mark),
+            floor.as_ref(),
+        );
         Ok(response)
     }
 
@@ -380,14 +389,16 @@ impl Client {
     }
 
     /// Records the basis of a read. The writes of a transaction are not committed, and have the t after its snapshot.
-    pub(crate) fn note_read(&self, database: &str, incarnation: &Bytes, t: u64) {
-        let has_writes = self.transaction.as_ref().is_some_and(|read| !read.state.writes.is_empty());
-        self.shared.basis.record(database, incarnation, t.saturating_sub(has_writes.into()));
+    pub(crate) fn note_read(&self, database: &str, mut basis: v1::Position, floor: Option<v1::Position>) {
+        if self.transaction.as_ref().is_some_and(|read| !read.state.writes.is_empty()) {
+            (basis.t, basis.mark) = (basis.t.saturating_sub(1), 0);
+        }
+        self.shared.basis.record(database, basis, floor.as_ref());
     }
 
     /// The database value for a request: the view at the read level, or at the fixed basis of a speculation.
     pub(crate) fn value(&self, database: &str, read: &Read) -> v1::DatabaseValue {
-        let (level, seen_incarnation) = self.level_for(database);
+        let (level, seen) = self.level_for(database);
         let level = read.with.basis_t.map(v1::read_level::Level::ExactlyT).or(level);
         v1::DatabaseValue {
             name: database.to_string(),
@@ -397,7 +408,8 @@ impl Client {
             with: read.with.tx_data.clone(),
             with_instant_ms: (!read.with.is_empty()).then_some(read.with.instant_ms),
             filters: read.filters.clone(),
-            seen_incarnation,
+            seen_incarnation: seen.incarnation,
+            seen_mark: if read.with.basis_t.is_some() { read.with.mark } else { seen.mark },
             transaction: self.transaction.as_ref().map(|read| read.state.clone()),
             ..v1::DatabaseValue::default()
         }

@@ -6,9 +6,11 @@ use annals_edn::{Code, Edn, Error};
 use annals_wire::v1::{self, time_point::Point};
 
 use crate::client::{Client, DEFAULT_TIMEOUT, Read};
+use crate::session_basis::position;
 use crate::{Result, Results, With};
 
-/// One state of a database, and a view of it. It holds no resources on a server, and is cheap to clone.
+/// One state of a database, and a view of it. It holds no resources on a server, and is cheap to clone. Its
+/// reads fail with `DIVERGED` once a rollback has lost that state.
 #[derive(Clone)]
 pub struct Db {
     client: Client,
@@ -23,8 +25,8 @@ impl Client {
     /// # Errors
     /// As [`Client::sync`].
     pub async fn db(&self, name: &str) -> Result<Db> {
-        let v1::SyncResponse { incarnation, t, .. } = self.synced(name, None, DEFAULT_TIMEOUT).await?;
-        let read = Read { with: With { incarnation, ..With::new().at(t) }, ..Read::default() };
+        let v1::SyncResponse { incarnation, t, mark, .. } = self.synced(name, None, DEFAULT_TIMEOUT).await?;
+        let read = Read { with: With { incarnation, mark, ..With::new().at(t) }, ..Read::default() };
         Ok(Db { client: self.clone(), name: name.into(), t, read })
     }
 }
@@ -40,6 +42,12 @@ impl Db {
     #[must_use]
     pub fn basis_t(&self) -> u64 {
         self.t
+    }
+
+    /// The position of that t, for [`Client::follow_from`] or [`Client::at_least`].
+    #[must_use]
+    pub fn position(&self) -> String {
+        position(&self.read.with.incarnation, self.t, self.read.with.mark).to_string()
     }
 
     /// The options that select this value in any read of [`Client`], such as [`Client::datoms`]. Change their

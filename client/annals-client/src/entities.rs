@@ -5,6 +5,7 @@ use annals_wire::value::to_edn;
 
 use crate::client::{Client, MESSAGE_BYTES, Read, millis, options_of, queries, timeout_of};
 use crate::results::{Results, Source};
+use crate::session_basis::position;
 use crate::{Edn, Result};
 
 /// A scan along one attribute: the pattern to pull and the starting point.
@@ -27,6 +28,7 @@ impl Client {
     /// # Errors
     /// `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`, `INVALID_VIEW`, and the errors of [`Client::query`].
     pub async fn index_pull(&self, database: &str, walk: &Walk, read: &Read) -> Result<Results> {
+        let floor = self.floor_of(database, read);
         let request = v1::IndexPullRequest {
             database: Some(self.value(database, read)),
             index: walk.index.into(),
@@ -36,7 +38,7 @@ impl Client {
             options: Some(options_of(read)),
             ..v1::IndexPullRequest::default()
         };
-        Results::open(self.clone(), database, Source::IndexPull(request)).await
+        Results::open(self.clone(), database, Source::IndexPull(request), floor).await
     }
 
     /// Returns a map for each of `entities`, which are EDN strings, or nil if no such entity exists. The map has all
@@ -52,6 +54,7 @@ impl Client {
         keys: &[String],
         read: &Read,
     ) -> Result<Vec<Edn>> {
+        let floor = self.floor_of(database, read);
         let timeout = timeout_of(&read.options);
         let request = v1::EntityRequest {
             database: Some(self.value(database, read)),
@@ -68,7 +71,7 @@ impl Client {
             .await
             .map_err(|error| self.note_failure(database, error))?;
         if read.with.is_empty() {
-            self.note_read(database, &response.incarnation, response.basis_t);
+            self.note_read(database, position(&response.incarnation, response.basis_t, response.mark), floor);
         }
         self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
@@ -79,6 +82,7 @@ impl Client {
     /// # Errors
     /// As [`Client::query`].
     pub async fn db_stats(&self, database: &str, read: &Read) -> Result<v1::DbStatsResponse> {
+        let floor = self.floor_of(database, read);
         let timeout = timeout_of(&read.options);
         let request =
             v1::DbStatsRequest { database: Some(self.value(database, read)), timeout_ms: millis(timeout) };
@@ -89,7 +93,7 @@ impl Client {
             .await
             .map_err(|error| self.note_failure(database, error))?;
         if read.with.is_empty() {
-            self.note_read(database, &response.incarnation, response.basis_t);
+            self.note_read(database, position(&response.incarnation, response.basis_t, response.mark), floor);
         }
         Ok(response)
     }

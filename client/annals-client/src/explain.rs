@@ -5,6 +5,7 @@ use annals_wire::v1;
 
 use crate::Result;
 use crate::client::{Client, Read, queries, timeout_of};
+use crate::session_basis::position;
 
 /// A query plan, with measurements if the query was executed.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,7 +42,11 @@ impl Client {
             .await
             .map_err(|error| self.note_failure(database, error))?;
         if read.with.is_empty() {
-            self.shared.basis.record(database, &response.incarnation, response.basis_t);
+            self.shared.basis.record(
+                database,
+                position(&response.incarnation, response.basis_t, response.mark),
+                None,
+            );
         }
         let v1::ExplainResponse { text, data, basis_t, .. } = response;
         Ok(Explanation { text, data: read_one(&data)?, basis_t })

@@ -8,14 +8,18 @@ use tonic::Status;
 
 use crate::Result;
 use crate::client::{Client, ROW_FORMAT, Read, live_service};
+use crate::read_level::parse_token;
 use crate::reconnect::{Reconnector, Responses, first_response, next_response};
 use crate::results::rows_of;
+use crate::session_basis::position;
 
 /// A committed transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
     /// The transaction's number.
     pub t: u64,
+    /// What a consumer stores in order to continue with [`Client::follow_from`]. It is also a read token.
+    pub position: String,
     /// The datoms that the caller can read, as `[e a v tx added]`.
     pub datoms: Vec<Edn>,
 }
@@ -43,17 +47,40 @@ pub struct Follow {
 
 impl Client {
     /// Streams the transactions after `after_t`, or after the current basis, and then waits for new ones. Of `read`,
-    /// only the filters can be used.
+    /// only the filters can be used. A t does not show whether the database has been restored since, so a consumer
+    /// resumes with [`Client::follow_from`].
     ///
     /// # Errors
     /// As [`Follow::next`].
     pub async fn follow(&self, database: &str, after_t: Option<u64>, read: &Read) -> Result<Follow> {
+        let seen = self.required.as_deref().filter(|_| after_t.is_some());
+        self.open_follow(database, after_t, seen.cloned(), read).await
+    }
+
+    /// Like [`Client::follow`], after a [`Transaction::position`], a [`Db::position`](crate::Db::position) or a read
+    /// token.
+    ///
+    /// # Errors
+    /// As [`Follow::next`]; `INVALID_ARGUMENT` if the position is malformed.
+    pub async fn follow_from(&self, database: &str, position: &str, read: &Read) -> Result<Follow> {
+        let seen = parse_token(position)?;
+        self.open_follow(database, Some(seen.t), Some(seen), read).await
+    }
+
+    async fn open_follow(
+        &self,
+        database: &str,
+        after_t: Option<u64>,
+        seen: Option<v1::Position>,
+        read: &Read,
+    ) -> Result<Follow> {
         let mut follow = Follow {
             client: self.clone(),
             reconnector: Reconnector::new(self.clone()),
             request: v1::FollowRequest {
                 database: Some(self.value(database, read)),
                 after_t,
+                seen,
                 row_format: ROW_FORMAT,
             },
             call: Err(None),
@@ -69,7 +96,8 @@ impl Follow {
     /// Cancelling the future loses no transaction.
     ///
     /// # Errors
-    /// An error that retrying cannot fix, such as `DB_NOT_FOUND` or `ROLE_MISSING`.
+    /// An error that retrying cannot fix, such as `DB_NOT_FOUND` or `ROLE_MISSING`. `DIVERGED` means that a restore
+    /// has lost the consumer's last transaction: it must read the database again, and follow from there.
     pub async fn next(&mut self) -> Result<Transaction> {
         loop {
             let through_t = self.request.after_t;
@@ -104,19 +132,28 @@ impl Follow {
     }
 
     fn accept(&mut self, response: v1::FollowResponse) -> Result<()> {
+        // A server of 0.3.0 sends no marks.
+        let (mut marks, mut previous_t) = (response.marks.iter().copied(), None);
         for mut row in response.datoms.as_ref().map(rows_of).transpose()?.unwrap_or_default() {
             let t = row.first().and_then(Edn::as_long).map(i64::cast_unsigned);
             let t = t.ok_or_else(|| Error::new(Code::Internal, "a datom of the log has no t"))?;
+            let mark = if previous_t.replace(t) == Some(t) { None } else { marks.next() };
             row.remove(0);
             match self.received.back_mut() {
                 Some(last) if last.t == t => last.datoms.push(Edn::vector(row)),
-                _ => self.received.push_back(Transaction { t, datoms: vec![Edn::vector(row)] }),
+                _ => {
+                    let position = position(&response.incarnation, t, mark.unwrap_or(0)).to_string();
+                    self.received.push_back(Transaction { t, position, datoms: vec![Edn::vector(row)] });
+                }
             }
         }
         let database = self.request.database.get_or_insert_default();
-        if Some(response.through_t) > self.request.after_t {
-            self.client.shared.basis.record(&database.name, &response.incarnation, response.through_t);
-            self.request.after_t = Some(response.through_t);
+        let through = position(&response.incarnation, response.through_t, response.mark);
+        if Some(through.t) > self.request.after_t {
+            self.client.shared.basis.record(&database.name, through.clone(), None);
+        }
+        if Some(through.t) >= self.request.after_t {
+            (self.request.after_t, self.request.seen) = (Some(through.t), Some(through));
         }
         if !response.incarnation.is_empty() {
             database.incarnation = response.incarnation;

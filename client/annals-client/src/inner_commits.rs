@@ -4,18 +4,18 @@ use std::cell::RefCell;
 
 use annals_edn::Code;
 use annals_wire::error::CONFLICTS;
+use annals_wire::v1::Position;
 
 use crate::Error;
 use crate::client::Client;
-use crate::session_basis::Basis;
 
 tokio::task_local! {
     /// Those of the function that this task is running.
-    static COMMITS: RefCell<Vec<Basis>>;
+    static COMMITS: RefCell<Vec<Position>>;
 }
 
 /// The commits of one attempt.
-pub(crate) struct InnerCommits(Vec<Basis>);
+pub(crate) struct InnerCommits(Vec<Position>);
 
 impl InnerCommits {
     /// Runs `function`. Its commits are also those of any function that this one is nested in.
@@ -31,7 +31,7 @@ impl InnerCommits {
     }
 
     /// `NESTED_COMMIT`, if one of them has caused `conflict` in the database with this basis.
-    pub(crate) fn as_cause(&self, conflict: &Error, seen: &Basis) -> Option<Error> {
+    pub(crate) fn as_cause(&self, conflict: &Error, seen: &Position) -> Option<Error> {
         let named = [CONFLICTS, "t"].into_iter().filter_map(|detail| conflict.detail(detail));
         let mut named = named.flat_map(str::split_whitespace).filter_map(|t| t.parse::<u64>().ok());
         let t =
@@ -46,7 +46,7 @@ impl InnerCommits {
 impl Client {
     /// Notes a commit, if the current task is running the function of a transaction.
     pub(crate) fn note_commit(&self, database: &str, t: u64) {
-        let commit = || self.shared.basis.of(database).map(|seen| Basis { t, ..seen });
+        let commit = || self.shared.basis.of(database).map(|seen| Position { t, mark: 0, ..seen });
         let _ = COMMITS.try_with(|commits| commits.borrow_mut().extend(commit()));
     }
 }

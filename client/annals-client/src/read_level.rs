@@ -5,11 +5,8 @@ use std::time::Duration;
 use annals_wire::error::READ_TOKEN;
 use annals_wire::v1;
 use annals_wire::v1::read_level::Level;
-use tonic::codegen::Bytes;
-use uuid::Uuid;
 
-use crate::client::{Client, millis};
-use crate::session_basis::Basis;
+use crate::client::{Client, Read, millis};
 use crate::{Code, Error, Result};
 
 /// What a read is guaranteed to see. Every level includes the client's own writes.
@@ -36,13 +33,11 @@ impl Client {
     /// another process. It is valid in a cookie, and empty if there is no such state.
     #[must_use]
     pub fn read_token(&self, database: &str) -> String {
-        let token = |basis: Basis| {
-            Some(format!("{}.{}", Uuid::from_slice(&basis.incarnation).ok()?.simple(), basis.t))
-        };
-        self.shared.basis.of(database).and_then(token).unwrap_or_default()
+        self.shared.basis.of(database).map(|position| position.to_string()).unwrap_or_default()
     }
 
-    /// A client whose reads also see the state of a [`Client::read_token`]. An empty token requires nothing.
+    /// A client whose reads also see the state of a [`Client::read_token`]. An empty token requires nothing. If a
+    /// restore has lost that state, reads see the current one, and [`Client::follow`] from a t fails.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the token is malformed.
@@ -50,25 +45,21 @@ impl Client {
         if token.is_empty() {
             return Ok(self.clone());
         }
-        let malformed = || {
-            Error::new(Code::InvalidArgument, "the read token is malformed")
-                .hint("pass the result of read_token unchanged")
-        };
-        let required = parse_token(token).ok_or_else(malformed)?;
+        let required = parse_token(token)?;
         Ok(Client { required: Some(required.into()), ..self.clone() })
     }
 
     /// Records the state that `error` has shown, so that later reads see it at every level.
     pub(crate) fn note_failure(&self, database: &str, error: Error) -> Error {
-        if let Some(Basis { incarnation, t }) = error.detail(READ_TOKEN).and_then(parse_token) {
-            self.shared.basis.record_write(database, &incarnation, t);
+        if let Some(position) = error.detail(READ_TOKEN).and_then(v1::Position::parse) {
+            self.shared.basis.record_write(database, position, None);
         }
         error
     }
 
-    /// The level of the next read, and the incarnation that its t refers to. A request has only one level, so requirements
+    /// The level of the next read, and the position that its t refers to. A request has only one level, so requirements
     /// that cannot be combined make it linearizable.
-    pub(crate) fn level_for(&self, database: &str) -> (Option<Level>, Bytes) {
+    pub(crate) fn level_for(&self, database: &str) -> (Option<Level>, v1::Position) {
         let seen = self.shared.basis.of(database);
         let level = match (self.level, self.required.as_deref(), &seen) {
             (ReadLevel::Session, None, _) => seen.as_ref().map(|seen| Level::AtLeastT(seen.t)),
@@ -80,12 +71,27 @@ impl Client {
             }
             _ => Some(Level::Linearizable(v1::LinearizableRead {})),
         };
-        (level, seen.unwrap_or_default().incarnation)
+        let required = self.required.as_deref().filter(|required| level == Some(Level::AtLeastT(required.t)));
+        (level, required.cloned().or(seen).unwrap_or_default())
+    }
+
+    /// The position that `read` includes unless it is lost, if the read guarantees that. It must be taken before the
+    /// request is built, or a concurrent write would look lost.
+    pub(crate) fn floor_of(&self, database: &str, read: &Read) -> Option<v1::Position> {
+        let is_current = read.with.basis_t.is_none() && self.transaction.is_none();
+        self.floor(database).filter(|_| is_current)
+    }
+
+    /// Like [`Client::floor_of`], for any read of the current state.
+    pub(crate) fn floor(&self, database: &str) -> Option<v1::Position> {
+        self.shared.basis.of(database).filter(|_| !matches!(self.level, ReadLevel::MaxStaleness(_)))
     }
 }
 
-fn parse_token(token: &str) -> Option<Basis> {
-    let (incarnation, t) = token.split_once('.')?;
-    let incarnation = Bytes::copy_from_slice(Uuid::try_parse(incarnation).ok()?.as_bytes());
-    Some(Basis { incarnation, t: t.parse().ok()? })
+/// Reads a read token, or a position of the change feed, which has the same form.
+pub(crate) fn parse_token(token: &str) -> Result<v1::Position> {
+    v1::Position::parse(token).ok_or_else(|| {
+        Error::new(Code::InvalidArgument, "the read token or position is malformed")
+            .hint("pass a read token or the position of a transaction unchanged")
+    })
 }

@@ -18,6 +18,7 @@ use crate::connections::{Lease, Link};
 use crate::idle_results::{Event, Events, ResultStream};
 use crate::pool::GRACE;
 use crate::routes::RouteId;
+use crate::session_basis::position;
 use crate::trace_context::traced;
 use crate::whole_results::WholeResults;
 
@@ -64,10 +65,17 @@ pub struct Results {
     /// The index of the peer server that is sending the events.
     route: RouteId,
     lease: Lease,
+    /// What the first header must include; see [`Client::floor_of`].
+    floor: Option<v1::Position>,
 }
 
 impl Results {
-    pub(crate) async fn open(client: Client, database: &str, mut source: Source) -> Result<Results> {
+    pub(crate) async fn open(
+        client: Client,
+        database: &str,
+        mut source: Source,
+        floor: Option<v1::Position>,
+    ) -> Result<Results> {
         let deadline = Instant::now() + timeout_of(source.options_mut());
         let mut results = Results {
             client,
@@ -81,6 +89,7 @@ impl Results {
             resumed: 0,
             route: RouteId::default(),
             lease: Lease::default(),
+            floor,
         };
         results.reopen(None).await?;
         results.mark_idle();
@@ -218,8 +227,9 @@ impl Results {
                     (self.call, self.route) = (Some((link, ResultStream::new(events))), attempts.at());
                     self.note(first);
                     if !self.source.speculates() {
-                        let v1::ResultHeader { incarnation, basis_t, .. } = &self.header;
-                        self.client.note_read(&self.database, incarnation, *basis_t);
+                        let v1::ResultHeader { incarnation, basis_t, mark, .. } = &self.header;
+                        let basis = position(incarnation, *basis_t, *mark);
+                        self.client.note_read(&self.database, basis, self.floor.take());
                     }
                     return Ok(());
                 }

@@ -246,7 +246,7 @@ impl TransactStream {
     }
 
     fn committed(&mut self, response: v1::TransactStreamResponse) -> Result<Option<(TxId, Outcome)>> {
-        let report = self.client.committed(&self.database, response.committed.unwrap_or_default())?;
+        let report = self.client.committed(&self.database, response.committed.unwrap_or_default(), None)?;
         self.broken = None;
         Ok(self.answered().map(|id| (id, Outcome::Committed(report))))
     }

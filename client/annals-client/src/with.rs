@@ -7,6 +7,7 @@ use annals_wire::v1;
 use tonic::codegen::Bytes;
 
 use crate::client::{Client, MESSAGE_BYTES, Read, millis, queries, timeout_of};
+use crate::session_basis::position;
 use crate::transact::Report;
 use crate::{Code, Error, Result};
 
@@ -18,6 +19,8 @@ pub struct With {
     pub(crate) basis_t: Option<u64>,
     /// The incarnation that `basis_t` refers to; any if empty.
     pub(crate) incarnation: Bytes,
+    /// The mark of `basis_t`, or 0 if it is unknown.
+    pub(crate) mark: u64,
     /// Their transaction time.
     pub(crate) instant_ms: i64,
 }
@@ -40,7 +43,9 @@ impl With {
     /// Fixes the basis at `t`, so that every read sees the same value regardless of later commits.
     #[must_use]
     pub fn at(mut self, t: u64) -> With {
-        self.basis_t = Some(t);
+        if self.basis_t.replace(t) != Some(t) {
+            self.mark = 0;
+        }
         self
     }
 
@@ -88,7 +93,11 @@ impl Client {
             })
             .await
             .map_err(|error| self.note_failure(database, error))?;
-        self.shared.basis.record(database, &response.incarnation, response.basis_t);
+        self.shared.basis.record(
+            database,
+            position(&response.incarnation, response.basis_t, response.mark),
+            None,
+        );
         self.note_token(&response.transaction_token);
         let reports = response.reports.into_iter().map(|report| Report::of(report, false));
         Ok((response.basis_t, reports.collect::<Result<_>>()?))

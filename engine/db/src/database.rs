@@ -15,6 +15,7 @@ pub(crate) mod filtered_scan;
 pub(crate) mod log_ahead;
 pub(crate) mod log_scan;
 mod maintenance;
+mod marks;
 mod open;
 mod point;
 mod probe;

@@ -11,6 +11,7 @@ pub mod id;
 pub(crate) mod id_index;
 pub mod identity;
 pub mod lineage;
+pub(crate) mod mark;
 pub mod order;
 pub(crate) mod packed_column;
 pub mod range;

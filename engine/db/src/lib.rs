@@ -67,6 +67,7 @@ pub use datoms::compact_sort::{CompactSort, IndirectSort};
 pub use datoms::decimal::{Decimal, DecimalColumn, nearest_double};
 pub use datoms::id_index::IdIndex;
 pub use datoms::identity::{Incarnation, Options, Point, View};
+pub use datoms::mark::Mark;
 pub use datoms::packed_column::PackedColumn;
 pub use datoms::upgrade::Upgrade;
 pub use id::{AttrId, EntityId, Partition, T};

@@ -9,7 +9,7 @@ use annals_wire::v1;
 use bytes::Bytes;
 
 use super::writer::Writer;
-use super::{Api, timeout_or};
+use super::{Api, position, timeout_or};
 use crate::Result;
 
 /// The timeout of a request that does not specify one.
@@ -130,7 +130,8 @@ impl Api {
         };
         let db = self.forward.unless_cut_off(synced).await?;
         let (incarnation, t) = (incarnation_to_wire(db.incarnation()), db.basis().0);
-        Ok(v1::SyncResponse { incarnation, t, ..v1::SyncResponse::default() })
+        let mark = position::visible(caller, &request.database, db.mark()).0;
+        Ok(v1::SyncResponse { incarnation, t, mark, ..v1::SyncResponse::default() })
     }
 }
 

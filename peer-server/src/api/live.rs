@@ -180,7 +180,7 @@ impl Api {
         let subject = request.subscription.unwrap_or_default().subject;
         let definition = lens.define(subject, &database.db())?;
         let (db, text) = (database.db(), definition.statement.text().to_owned());
-        let (incarnation, basis_t) = (incarnation_to_wire(db.incarnation()), db.basis().0);
+        let (incarnation, basis_t, mark) = (incarnation_to_wire(db.incarnation()), db.basis().0, db.mark().0);
         let evaluator = Evaluator::new(self, caller, &database.name);
         let report = evaluator.call("explain", text, move |runner| {
             let report = runner.run(|context| annals_live::explain(&definition, &db, context));
@@ -188,7 +188,7 @@ impl Api {
         });
         let report = report.await?;
         let (text, data) = (report.to_string(), report.to_edn().to_string());
-        Ok(v1::ExplainSubscriptionResponse { incarnation, basis_t, text, data })
+        Ok(v1::ExplainSubscriptionResponse { incarnation, basis_t, text, data, mark })
     }
 }
 

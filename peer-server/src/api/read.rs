@@ -202,7 +202,7 @@ impl Api {
         if resolver.is_restricted() {
             return Err(plans_denied());
         }
-        let (incarnation, basis_t) = query.basis();
+        let v1::Position { incarnation, t: basis_t, mark } = query.position();
         let (job, deadline) = (resolver.job("explain", request.query), context.options.deadline);
         // A plan includes its planning time, and depends on the statistics of this server's index.
         let dependencies = Dependencies { is_volatile: true, ..resolver.take_dependencies() };
@@ -210,7 +210,7 @@ impl Api {
             let explanation =
                 self.workers.call(job.clone(), deadline, move || query.explain(&job, analyze)).await?;
             let (text, data) = (explanation.to_string(), explanation.to_edn().to_string());
-            Ok(v1::ExplainResponse { incarnation: incarnation.into(), basis_t, text, data })
+            Ok(v1::ExplainResponse { incarnation, basis_t, text, data, mark })
         }))
     }
 

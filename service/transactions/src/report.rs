@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use annals_db::{Db, EntityId, Incarnation, Lineage, TxBody};
+use annals_db::{Db, EntityId, Incarnation, Lineage, Mark, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_wire::db::incarnation_to_wire;
@@ -83,6 +83,7 @@ fn full_report(value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::Transa
         t: head.t.0,
         tx: EntityId::of_tx(head.t).0,
         instant_ms: head.instant,
+        mark: Mark::of(head.instant, head.client_id).0,
         tempids: head.tempids.iter().map(tempid).collect(),
         datoms: datoms.then(|| datom_chunk(value, body)).transpose()?,
         lineage: receipt.lineage.map_or_else(Bytes::new, |lineage| Bytes::copy_from_slice(&lineage.0)),
@@ -122,8 +123,10 @@ fn readable_report(
     let Some(policy) = author.policy() else { return full_report(value, receipt, datoms) };
     let body = TxBody::decode(&receipt.body)?;
     let readable = policies.report(value, value, &body, policy.read, author.actor())?;
-    // The lineage is a hash over hidden data.
-    full_report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
+    // The lineage is a hash over hidden data, and so is a mark if the policy hides the id.
+    let report =
+        full_report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)?;
+    Ok(v1::TransactionReport { mark: Mark(report.mark).without_id().0, ..report })
 }
 
 /// A transaction's datoms as columns. Attributes have the names of that time, so that a resend gets the same report.

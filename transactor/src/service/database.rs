@@ -76,7 +76,7 @@ impl<E: Engine> Service<E> {
             Some(_) => Bytes::new(),
             None => Bytes::copy_from_slice(&lineage.0),
         };
-        Ok(v1::SyncResponse { incarnation: incarnation_to_wire(slot.incarnation), t, lineage })
+        Ok(v1::SyncResponse { incarnation: incarnation_to_wire(slot.incarnation), t, lineage, mark: 0 })
     }
 }
 

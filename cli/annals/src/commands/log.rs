@@ -46,7 +46,9 @@ pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
     if !arguments.follow || page.left == 0 {
         return Ok(ExitCode::SUCCESS);
     }
-    let mut feed = client.follow(database, Some(source.basis_t()), &reader.read).await?;
+    // With the token, the feed fails if a rollback has lost what was printed.
+    let follower = client.at_least(&client.read_token(database))?;
+    let mut feed = follower.follow(database, Some(source.basis_t()), &reader.read).await?;
     while page.left > 0 {
         let next = tokio::select! {
             next = feed.next() => next?,

@@ -100,5 +100,6 @@ fn current_index(info: &v1::DatabaseInfo) -> Index {
 }
 
 fn described(info: &v1::DatabaseInfo, index: Index) -> Result<SourceDatabase, Error> {
-    Ok(SourceDatabase { name: info.name.clone(), incarnation: incarnation(info)?, t: T(info.t), index })
+    let (name, lineage) = (info.name.clone(), info.lineage.to_vec());
+    Ok(SourceDatabase { name, incarnation: incarnation(info)?, t: T(info.t), lineage, index })
 }

@@ -28,6 +28,8 @@ pub(super) struct SourceDatabase {
     pub name: String,
     pub incarnation: Incarnation,
     pub t: T,
+    /// The lineage at `t`, or empty if it is unknown.
+    pub lineage: Vec<u8>,
     pub index: Index,
 }
 
@@ -63,7 +65,7 @@ enum Step {
 
 impl From<NewRoot> for SourceDatabase {
     fn from(NewRoot { incarnation, name, root, t }: NewRoot) -> SourceDatabase {
-        SourceDatabase { name, incarnation, t, index: Index::Root(root) }
+        SourceDatabase { name, incarnation, t, lineage: Vec::new(), index: Index::Root(root) }
     }
 }
 

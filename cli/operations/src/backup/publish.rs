@@ -58,10 +58,11 @@ impl Publication {
             Error::new(Code::DbNotFound, format!("the database '{}' has been deleted", self.database.name))
                 .hint(format!("its published copy stays readable until you delete {}", self.to))
         })?;
-        let goal = SourceDatabase { t, index: Index::Unknown, ..self.database.clone() };
+        let goal = SourceDatabase { t, lineage: Vec::new(), index: Index::Unknown, ..self.database.clone() };
         let is_check_due = self.last_check.elapsed() >= CHECK_INTERVAL;
         let mut new = None;
-        if goal.t > self.database.t || is_check_due {
+        // A lesser t can mean a rollback, which the copy reports.
+        if goal.t != self.database.t || is_check_due {
             let mode = Mode::Continuous(if is_check_due { Existing::Check } else { Existing::Trust });
             let copied = self.source.copy(goal, &self.to, mode, &self.reporter).await?;
             self.database.t = copied.t;

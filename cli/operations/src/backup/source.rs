@@ -39,28 +39,43 @@ pub(super) enum Mode {
 /// What earlier passes have found out, so that a database that has not changed costs no request.
 #[derive(Default)]
 pub(super) struct Seen {
-    copied_up_to: HashMap<Incarnation, T>,
+    progress: HashMap<Incarnation, Progress>,
     /// The newest root of each database, if the source is a store.
     roots: HashMap<Incarnation, Point>,
 }
 
+/// The last successful copy of a database.
+struct Progress {
+    /// The last t that the destination has.
+    copied_t: T,
+    /// The t and the lineage with which the source listed the database.
+    listed: (T, Vec<u8>),
+}
+
 /// How far a pass has copied each database, and the error of the first that it could not copy.
 pub(super) struct PassResult {
-    reached: Vec<(Incarnation, T)>,
+    reached: Vec<(Incarnation, Progress)>,
     failure: Option<Error>,
 }
 
 impl Seen {
     /// Whether any transaction of a database has been copied.
     pub(super) fn has_copied(&self, incarnation: Incarnation) -> bool {
-        self.copied_up_to.get(&incarnation).is_some_and(|t| *t > T(0))
+        self.progress.get(&incarnation).is_some_and(|progress| progress.copied_t > T(0))
+    }
+
+    /// Whether `database` has been copied in its current state. After a rollback, it can change without advancing.
+    fn is_current(&self, database: &SourceDatabase) -> bool {
+        self.progress.get(&database.incarnation).is_some_and(|Progress { copied_t, listed: (t, lineage) }| {
+            *copied_t >= database.t && *t == database.t && *lineage == database.lineage
+        })
     }
 }
 
 impl PassResult {
     /// Adds the progress to `seen`, and returns the error.
     pub(super) fn update(self, seen: &mut Seen) -> Result<(), Error> {
-        seen.copied_up_to.extend(self.reached);
+        seen.progress.extend(self.reached);
         self.failure.map_or(Ok(()), Err)
     }
 }
@@ -164,12 +179,10 @@ impl Source {
         Ok(self.expect_complete().await?)
     }
 
-    /// The databases that have advanced beyond what has been `seen`, or cannot be read.
+    /// The databases that differ from what has been `seen`, or cannot be read.
     pub(super) async fn changed_databases(&self, seen: &mut Seen) -> Result<Vec<SourceDatabase>, Error> {
         let mut databases = self.databases(seen).await?;
-        databases.retain(|it| {
-            it.failure().is_some() || seen.copied_up_to.get(&it.incarnation).is_none_or(|t| *t < it.t)
-        });
+        databases.retain(|it| it.failure().is_some() || !seen.is_current(it));
         Ok(databases)
     }
 
@@ -184,12 +197,15 @@ impl Source {
     ) -> Result<PassResult, Error> {
         let (mut reached, mut failure) = (Vec::new(), None);
         let collect = |database: &SourceDatabase, result: Result<Copied, Error>| {
+            let up_to = |copied_t| {
+                (database.incarnation, Progress { copied_t, listed: (database.t, database.lineage.clone()) })
+            };
             match result {
                 Ok(copied) => {
-                    reached.push((database.incarnation, copied.t));
+                    reached.push(up_to(copied.t));
                     new.extend((copied.bytes > 0).then_some(copied));
                 }
-                Err(error) if is_empty_or_deleted(&error) => reached.push((database.incarnation, T(0))),
+                Err(error) if is_empty_or_deleted(&error) => reached.push(up_to(T(0))),
                 Err(error) => failure = failure.take().or(Some(error)),
             }
             Ok::<(), Error>(())
@@ -404,7 +420,7 @@ fn stored(incarnation: Incarnation, name: String, end: Result<(Option<Point>, T)
         Ok((_, t)) => (t, Index::Unknown),
         Err(error) => (T(0), Index::Missing(error)),
     };
-    SourceDatabase { name, incarnation, t, index }
+    SourceDatabase { name, incarnation, t, lineage: Vec::new(), index }
 }
 
 /// The error for a copy whose source has lost files.

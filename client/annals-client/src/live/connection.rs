@@ -15,6 +15,7 @@ use super::update::Update;
 use crate::client::{ROW_FORMAT, Read, live_service, millis};
 use crate::connections::{Link, may_have_acted};
 use crate::reconnect::{Reconnector, Responses, first_response, next_response};
+use crate::session_basis::position;
 use crate::{Kind, Result};
 
 /// A call that has responded.
@@ -33,10 +34,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn reconnect_forever(shared: &Shared) -> Result<Infallible> {
     let (mut reconnector, mut broken) = (Reconnector::new(shared.client.clone()), None);
     loop {
+        let floor = shared.client.floor(&shared.database);
         let opened = reconnector.open(broken, |link, head| open(shared, link, head));
         let Call { requests, first, responses } = opened.await?;
         let status = tokio::select! {
-            status = receive(shared, first, responses) => status?,
+            status = receive(shared, first, responses, floor) => status?,
             never = send(shared, requests) => match never {},
         };
         shared.state().call_ended(true);
@@ -67,12 +69,14 @@ fn first_request(shared: &Shared) -> v1::LiveRequest {
     let options = &shared.options;
     let mut state = shared.state();
     let read = Read { view: options.view, filters: options.filters.clone(), ..Read::default() };
-    let mut database = shared.client.value(&shared.database, &read);
-    if !state.basis.incarnation.is_empty() {
-        let t = seen_t(shared, &state.basis).max(state.basis.basis_t);
-        database.read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
-        database.incarnation = state.basis.incarnation.clone();
-        database.seen_incarnation.clear();
+    let (mut client, last) = (shared.client.clone(), &state.basis);
+    if !last.incarnation.is_empty() {
+        client.required = Some(position(&last.incarnation, last.basis_t, last.mark).into());
+    }
+    let mut database = client.value(&shared.database, &read);
+    // Subscriptions can continue in a restored database, but the outcome of a transaction cannot be found there.
+    if state.has_transactions() {
+        database.incarnation = last.incarnation.clone();
     }
     let min_interval_ms = millis(options.min_interval);
     let open = v1::LiveOpen {
@@ -120,11 +124,12 @@ async fn receive(
     shared: &Shared,
     mut response: v1::LiveResponse,
     mut responses: Responses<v1::LiveResponse>,
+    mut floor: Option<v1::Position>,
 ) -> Result<Status> {
     let mut update = Update::default();
     loop {
         if let Some(advance) = update.add(response)? {
-            shared.apply(std::mem::take(&mut update), advance)?;
+            shared.apply(std::mem::take(&mut update), advance, floor.take())?;
         }
         response = match next_response(&mut responses).await {
             Ok(response) => response,

@@ -12,7 +12,7 @@ use super::update::{Change, Update, error_of};
 use super::{ConnectionState, LiveOptions, MAX_BYTES_IN_FLIGHT, Rows, Scope, Subject};
 use crate::Result;
 use crate::client::Client;
-use crate::session_basis::SessionBasis;
+use crate::session_basis::{SessionBasis, position};
 use crate::transact::{Report, TxId, outcome};
 
 /// One session.
@@ -93,11 +93,18 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies a complete update. Consumers need the lock to see any of it, so it is atomic for them.
-    pub(super) fn apply(&self, update: Update, advance: v1::LiveAdvance) -> Result<()> {
+    /// Applies a complete update. Consumers need the lock to see any of it, so it is atomic for them. `floor` is
+    /// what the update must include; see [`Client::floor`].
+    pub(super) fn apply(
+        &self,
+        update: Update,
+        advance: v1::LiveAdvance,
+        floor: Option<v1::Position>,
+    ) -> Result<()> {
         let record =
             if update.outcomes.is_empty() { SessionBasis::record } else { SessionBasis::record_write };
-        record(&self.client.shared.basis, &self.database, &advance.incarnation, advance.basis_t);
+        let basis = position(&advance.incarnation, advance.basis_t, advance.mark);
+        record(&self.client.shared.basis, &self.database, basis, floor.as_ref());
         let mut state = self.state();
         for change in update.changes {
             // A subscription that was just removed can still be mentioned.
@@ -168,6 +175,10 @@ impl State {
         }
         self.transactions.push_back(transaction);
         Ok(())
+    }
+
+    pub(super) fn has_transactions(&self) -> bool {
+        !self.transactions.is_empty()
     }
 
     /// The commands that have not been sent on the current call. They count as sent from now on.

@@ -7,6 +7,7 @@ use annals_wire::v1::subscription;
 use crate::Result;
 use crate::client::{Client, Read, live_service, retry, timeout_of};
 use crate::explain::Explanation;
+use crate::session_basis::position;
 
 /// A query, a pull or a scope, with its arguments.
 #[derive(Clone, Debug)]
@@ -67,7 +68,11 @@ impl Client {
             live_service(channel).explain_subscription(request).await
         })
         .await?;
-        self.shared.basis.record(database, &response.incarnation, response.basis_t);
+        self.shared.basis.record(
+            database,
+            position(&response.incarnation, response.basis_t, response.mark),
+            None,
+        );
         let v1::ExplainSubscriptionResponse { text, data, basis_t, .. } = response;
         Ok(Explanation { text, data: read_one(&data)?, basis_t })
     }

@@ -104,7 +104,7 @@ impl Runner {
             }
             "run_transaction" => self.run_transaction(request).await?,
             "read_token" => {
-                client.read_token(db).split_once('.').and_then(|(_, t)| t.parse::<u64>().ok()).into()
+                client.read_token(db).split('.').nth(1).and_then(|t| t.parse::<u64>().ok()).into()
             }
             "pipeline" => self.pipeline(db, texts("transactions")).await?,
             "speculate" => report(client.with(db, &read).await?.1.last().expect("a report for the data")),

@@ -449,7 +449,7 @@ codes! {
             "Stop the other process, or use a different data directory.";
         Diverged => "DIVERGED",
             "The incoming data has a different transaction history from the existing data.",
-            "If you are copying a database that was restored to an earlier state, copy it to a new location. If a replica's transaction was rejected, its entity ids are from the lost history, so let the user make the change again. Otherwise no action is needed, because readers restart automatically.";
+            "If you follow the change feed or hold a database value, read the database again, and continue from there. If you are copying a database that was restored to an earlier state, copy it to a new location. If a replica's transaction was rejected, its entity ids are from the lost history, so let the user make the change again. Otherwise no action is needed, because readers restart automatically.";
         TransactionConflict => "TX_CONFLICT",
             "A serializable transaction cannot continue, because something that it has read has changed.",
             "Run the transaction again from its first read, with a new id. The client libraries do this until their timeout expires. If conflicts persist, read less data, or look it up by an indexed attribute.";

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_live::{Progress, StreamId, Update};
-use annals_peer::db::{Db, Schema};
+use annals_peer::db::{Db, Mark, Schema};
 use annals_server::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error::retry_delay;
@@ -32,7 +32,7 @@ use super::outbox::{self, Outbox};
 use super::requests::{Command, invalid};
 use super::writes::Writes;
 use crate::Result;
-use crate::api::Api;
+use crate::api::{Api, position};
 use crate::scheduler::principal_of;
 
 /// The longest silence on a stream.
@@ -169,7 +169,8 @@ impl<'a> Session<'a> {
         // The hub may be ahead, and a client must not rewrite its data before it has the effects of an excision.
         let (excised_t, seen_t) = (self.hub.excised_t(), self.advance.excised_t);
         let excised_t = if excised_t <= update.db.basis().0 { excised_t } else { seen_t };
-        let previous = std::mem::replace(&mut self.advance, advance_to(&update.db, excised_t));
+        let mark = position::visible(&self.caller.borrow(), &self.hub.database.name, update.db.mark());
+        let previous = std::mem::replace(&mut self.advance, advance_to(&update.db, mark, excised_t));
         if self.for_replica {
             Box::pin(self.describe(&update.db, previous, &mut outcomes)).await?;
         }
@@ -201,13 +202,13 @@ impl<'a> Session<'a> {
             if let Some(Outcome::Committed(report)) = outcome
                 && !report.tempids.is_empty()
             {
-                *fingerprint = history::point_at(db, report.t).await?.fingerprint;
+                *fingerprint = history::fingerprint_at(db, report.t).await?;
             }
         }
         self.advance.fingerprint = match previous.basis_t == db.basis().0 && !previous.fingerprint.is_empty()
         {
             true => previous.fingerprint,
-            false => history::point_at(db, db.basis().0).await?.fingerprint,
+            false => history::fingerprint_at(db, db.basis().0).await?,
         };
         let revision = db.schema().revision();
         if self.former_idents.as_ref().is_some_and(|(known, _)| *known == revision) {
@@ -277,10 +278,11 @@ async fn keep_alive(out: &outbox::Sender) -> Infallible {
     }
 }
 
-fn advance_to(db: &Db, excised_t: u64) -> v1::LiveAdvance {
+fn advance_to(db: &Db, mark: Mark, excised_t: u64) -> v1::LiveAdvance {
     v1::LiveAdvance {
         incarnation: incarnation_to_wire(db.incarnation()),
         basis_t: db.basis().0,
+        mark: mark.0,
         instant_ms: if db.basis().0 == 0 { 0 } else { db.last_instant() },
         excised_t,
         schema_on_read: !db.options().schema_on_write,

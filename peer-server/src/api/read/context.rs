@@ -36,6 +36,7 @@ pub(super) trait Resumable: Message + Clone {
         database.view.get_or_insert_default();
         database.read_level.take_if(|level| !matches!(level.level, Some(v1::read_level::Level::ExactlyT(_))));
         database.seen_incarnation.clear();
+        database.seen_mark = 0;
         hash(&[Self::KIND.as_bytes(), &plain.encode_to_vec()])
     }
 

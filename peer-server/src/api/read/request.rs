@@ -26,6 +26,7 @@ use annals_wire::v1::transaction_data::Data;
 pub(super) use self::transaction::NextToken;
 use self::transaction::Transaction;
 use crate::Result;
+use crate::api::position::{position_of, visible};
 use crate::api::read::cursor::seal::PolicyBasis;
 use crate::api::read::cursor::token::MAX_READ_DATABASES;
 use crate::api::read::policy::{Restriction, actor_of};
@@ -272,16 +273,19 @@ impl<'a> Resolver<'a> {
     ///
     /// # Errors
     /// As [`Resolver::database`]; `INVALID_VIEW` for a history view.
-    pub async fn with(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<(T, Speculation)> {
+    pub async fn with(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<(v1::Position, Speculation)> {
         let wanted = wanted.unwrap_or_else(|| &UNNAMED);
         if wanted.view.as_ref().is_some_and(|view| view.history) {
             return Err(Error::new(Code::InvalidView, "cannot apply a transaction to a history view"));
         }
         if let Some(Transaction { snapshot, db, bodies, .. }) = self.transaction_of(wanted)? {
-            return Ok((snapshot.basis().1, Speculation { db: db.clone(), bodies: bodies.clone() }));
+            let position = v1::Position { t: snapshot.basis().1.0, mark: 0, ..position_of(db) };
+            return Ok((position, Speculation { db: db.clone(), bodies: bodies.clone() }));
         }
         let (database, db) = self.committed(wanted).await?;
-        let (basis, restriction) = (db.basis(), self.restriction(&database).await?);
+        let mark = visible(&self.caller, &database.name, db.mark()).0;
+        let (basis, restriction) =
+            (v1::Position { mark, ..position_of(&db) }, self.restriction(&database).await?);
         Ok((basis, self.speculation(db, restriction, transactions(wanted)?, wanted).await?))
     }
 
@@ -353,12 +357,12 @@ impl<'a> Resolver<'a> {
         }
         self.caller.scope().check(&wanted.name)?;
         let _span = child_span!("wait for basis", db.namespace = wanted.name);
-        let database = self.named(wanted).await?;
+        let mut database = self.named(wanted).await?;
         if is_another(&wanted.incarnation, &database) {
             return Err(recreated(&wanted.name));
         }
         let db = match self.fixed.as_mut() {
-            None => self.fresh(&database, wanted).await?,
+            None => self.fresh(&mut database, wanted).await?,
             Some(fixed) => match fixed.next() {
                 Some((incarnation, t)) if incarnation == database.incarnation => {
                     self.reached(&database, t.0).await?.at(t)?

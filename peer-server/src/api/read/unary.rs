@@ -7,7 +7,6 @@ use annals_peer::db::database::AttributeTally;
 use annals_peer::db::{Db, EntityId, Keyword, Options, Partition, Schema};
 use annals_peer::query::{self, Governor};
 use annals_server::Caller;
-use annals_wire::db::incarnation_to_wire;
 use annals_wire::sizes::{checked, fitted, limit};
 use annals_wire::value::from_edn;
 use annals_wire::{Message, v1};
@@ -20,6 +19,7 @@ use super::request::{NextToken, Resolver, deadline};
 use super::workers::Thread;
 use crate::Result;
 use crate::api::Api;
+use crate::api::position::position_of;
 use crate::scheduler::Job;
 
 /// The approximate memory of a value for each byte of its encoding.
@@ -81,8 +81,8 @@ impl Api {
         let work = move |db: &Db, job: &Job, token: NextToken| {
             let parsed = plans.pattern(&request.pattern, dialect);
             let values = cursor::query::pull(db, &request, parsed, job)?;
-            let ((incarnation, basis_t), transaction_token) = (basis(db), token.issue()?);
-            Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token })
+            let v1::Position { incarnation, t: basis_t, mark } = position_of(db);
+            Ok(v1::PullResponse { incarnation, basis_t, mark, values, transaction_token: token.issue()? })
         };
         let hint = "pull fewer entities at once, or pull in a query, whose result is streamed";
         self.prepare_unary(caller, ("pull", pattern, thread), database, (timeout_ms, max_bytes, hint), work)
@@ -148,7 +148,7 @@ impl Api {
     /// An error in the database value.
     pub async fn describe(&self, caller: &Caller, database: &v1::DatabaseValue) -> Result<Description> {
         let db = Resolver::for_caller(self, caller, deadline(0), None).database(Some(database)).await?;
-        let ((incarnation, t), options) = (basis(&db), db.options());
+        let (v1::Position { incarnation, t, .. }, options) = (position_of(&db), db.options());
         let partition = if options.schema_on_write { Partition::USER } else { Partition::EXPLICIT };
         let last = EntityId::new(partition, db.next_counter().saturating_sub(1));
         let max_entity = if db.is_restricted() { 0 } else { last.0 };
@@ -166,7 +166,8 @@ impl Api {
     ) -> Result<v1::SpeculateResponse> {
         let mut resolver = Resolver::for_caller(self, caller, deadline(request.timeout_ms), None);
         let token = resolver.join(request.database.as_ref(), true).await?;
-        let (basis, speculation) = resolver.with(request.database.as_ref()).await?;
+        let (v1::Position { incarnation, t: basis_t, mark }, speculation) =
+            resolver.with(request.database.as_ref()).await?;
         let mut left = limit(request.answer_bytes);
         let fit = |report| {
             let report = fitted(report, left);
@@ -174,8 +175,9 @@ impl Api {
             report
         };
         Ok(v1::SpeculateResponse {
-            incarnation: incarnation_to_wire(speculation.db.incarnation()),
-            basis_t: basis.0,
+            incarnation,
+            basis_t,
+            mark,
             reports: speculation.reports().into_iter().map(fit).collect(),
             transaction_token: token.issue()?,
         })
@@ -223,11 +225,6 @@ impl Api {
     }
 }
 
-/// The incarnation and basis of a database value.
-fn basis(db: &Db) -> (Bytes, u64) {
-    (incarnation_to_wire(db.incarnation()), db.basis().0)
-}
-
 fn entities(db: &Db, request: &v1::EntityRequest, job: &Job, token: NextToken) -> Result<v1::EntityResponse> {
     let (identifiers, texts) =
         cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
@@ -239,8 +236,8 @@ fn entities(db: &Db, request: &v1::EntityRequest, job: &Job, token: NextToken) -
         values.extend(found.iter().map(from_edn).inspect(|value| bytes += value.encoded_len()));
         job.reserve(bytes * DECODED_BYTES);
     }
-    let (incarnation, basis_t) = basis(db);
-    Ok(v1::EntityResponse { incarnation, basis_t, values, transaction_token: token.issue()? })
+    let v1::Position { incarnation, t: basis_t, mark } = position_of(db);
+    Ok(v1::EntityResponse { incarnation, basis_t, mark, values, transaction_token: token.issue()? })
 }
 
 fn stats(db: &Db, job: &Job, token: NextToken) -> Result<v1::DbStatsResponse> {
@@ -264,8 +261,15 @@ fn stats(db: &Db, job: &Job, token: NextToken) -> Result<v1::DbStatsResponse> {
     };
     let mut attributes: Vec<v1::AttributeStats> = tally.attributes.iter().map(attribute).collect();
     attributes.sort_by(|x, y| x.ident.cmp(&y.ident));
-    let (incarnation, basis_t) = basis(db);
-    Ok(v1::DbStatsResponse { incarnation, basis_t, datoms: tally.datoms, current: tally.current, attributes })
+    let v1::Position { incarnation, t: basis_t, mark } = position_of(db);
+    Ok(v1::DbStatsResponse {
+        incarnation,
+        basis_t,
+        mark,
+        datoms: tally.datoms,
+        current: tally.current,
+        attributes,
+    })
 }
 
 fn key(text: &str) -> Result<Keyword> {

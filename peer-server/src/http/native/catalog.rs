@@ -30,7 +30,7 @@ pub(super) async fn describe(api: &Api, mut exchange: Exchange, target: Target) 
     let caller = exchange.caller()?;
     api.sync(caller, v1::SyncRequest { database: database.clone(), t: None, timeout_ms }).await?;
     let info = api.basis(caller, &v1::BasisRequest { database })?.database.unwrap_or_default();
-    Ok(Basis::new(info.t, &info.incarnation).apply(format.document(&fields(&info))))
+    Ok(Basis::new(info.t, &info.incarnation, 0).apply(format.document(&fields(&info))))
 }
 
 pub(super) async fn create(api: &Api, mut exchange: Exchange, target: Target) -> Result<Response> {
@@ -85,7 +85,7 @@ fn fields(info: &v1::DatabaseInfo) -> Vec<(&'static str, Edn)> {
     let options = info.options.unwrap_or_default();
     let flexibility = if options.schema_flexibility() == SchemaFlexibility::Read { "read" } else { "write" };
     let mut fields = vec![("name", Edn::string(info.name.as_str()))];
-    fields.extend(Basis::new(info.t, &info.incarnation).fields());
+    fields.extend(Basis::new(info.t, &info.incarnation, 0).fields());
     fields.push(("schema_flexibility", Edn::keyword(flexibility)));
     fields.push(("keep_history", Edn::bool(options.keep_history.unwrap_or(true))));
     fields

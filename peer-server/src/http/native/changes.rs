@@ -1,17 +1,19 @@
 //! The change feed: one server-sent event for each transaction, with the datoms that the caller can read.
 //!
 //! It formats what a [`Follower`] returns, and ends normally when the server drains. Any error aborts the transfer,
-//! after a `problem` event unless another event is unfinished.
+//! after a `problem` event unless another event is unfinished. `DIVERGED` is such an event even at the start, because
+//! `EventSource` does not expose the status of a response.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_edn::{Code, Error};
 use annals_server::front_end::{Exchange, Head, Response, streamed};
 use annals_transport::{CancellationToken, RequestId};
-use annals_wire::Rows;
 use annals_wire::error_location::FIELD;
+use annals_wire::{Rows, v1};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use tokio::time::timeout;
@@ -26,7 +28,7 @@ use super::response::rows::{Framing, Items};
 use super::response::{Basis, problem};
 use crate::Result;
 use crate::api::Api;
-use crate::api::follow::{Follower, draining};
+use crate::api::follow::{Follower, Start, draining};
 
 const LAST_EVENT_ID: &str = "Last-Event-ID";
 /// The maximum interval between writes, which is below the idle timeout of common proxies.
@@ -45,26 +47,43 @@ pub(super) async fn serve(api: &Arc<Api>, mut exchange: Exchange, target: Target
     let Target { operation, database: name, .. } = target;
     let Translated { request: (database, after), format, places } =
         translated(&mut exchange, operation, move |parameters| {
-            Ok((messages::database(name, parameters)?, parameters.take("after", Argument::integer::<u64>)?))
+            Ok((messages::database(name, parameters)?, parameters.take("after", after)?))
         })
         .await?;
-    let after = last_event_id(exchange.head())?.map(|t| (t, LAST_EVENT_ID)).or(after.map(|t| (t, "after")));
-    let caller = exchange.caller()?;
-    let started = Follower::start(api, caller, database, after, ROW_FORMAT).await;
-    let (follower, t) = started.map_err(|error| places.locate(error))?;
-    let basis = Basis::new(t, follower.incarnation());
+    let start = last_event_id(exchange.head())?.or(after).unwrap_or_default();
+    let (caller, has_position) = (exchange.caller()?, start.seen.is_some());
+    let (follower, t) = match Follower::start(api, caller, database, start, ROW_FORMAT).await {
+        Err(error) if error.code() == Code::Diverged => {
+            let mut out = Vec::new();
+            write_problem(&mut out, &error, caller.request_id());
+            return Ok(events(stream::iter([Ok(out.into())])));
+        }
+        started => started.map_err(|error| places.locate(error))?,
+    };
+    let position = follower.position();
+    let basis = Basis::new(t, &position.incarnation, if position.t == t { position.mark } else { 0 });
     let items = Items::transactions(format.syntax, Framing::Events);
     let feed =
         Feed { follower, draining: api.draining.clone(), request_id: caller.request_id(), items, places };
     // An id without data is not an event, but a client that reconnects continues from it.
-    let id = if after.is_none() { format!("id: {t}\n") } else { String::new() };
+    let id = if has_position { String::new() } else { format!("id: {position}\n") };
     let first = Bytes::from(format!(": connected\nretry: 1000\n{id}\n"));
     let rest = stream::unfold(Some(feed), Feed::advance).flat_map(stream::iter);
-    let mut response = Response::new(streamed(stream::iter([Ok(first)]).chain(rest)));
+    Ok(basis.apply(events(stream::iter([Ok(first)]).chain(rest))))
+}
+
+fn events(parts: impl Stream<Item = Result<Bytes>> + Send + 'static) -> Response {
+    let mut response = Response::new(streamed(parts));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(EVENTS));
     // Without this, nginx holds events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    Ok(basis.apply(response))
+    response
+}
+
+fn write_problem(out: &mut Vec<u8>, error: &Error, request_id: RequestId) {
+    out.extend_from_slice(b"event: problem\ndata: ");
+    problem::write(out, error, Some(request_id));
+    out.extend_from_slice(b"\n\n");
 }
 
 impl Feed {
@@ -86,9 +105,7 @@ impl Feed {
         if feed.items.is_within_item() {
             return Some((vec![Err(error)], None));
         }
-        out.extend_from_slice(b"event: problem\ndata: ");
-        problem::write(&mut out, &error, Some(feed.request_id));
-        out.extend_from_slice(b"\n\n");
+        write_problem(&mut out, &error, feed.request_id);
         Some((vec![Ok(out.into()), Err(error)], None))
     }
 
@@ -114,7 +131,7 @@ impl Feed {
     async fn step(&mut self, out: &mut Vec<u8>) -> Result<()> {
         let part = self.follower.next().await?;
         if let Some(chunk) = &part.datoms {
-            self.items.write(out, &Rows::new(chunk)?)?;
+            self.items.write_events(out, &Rows::new(chunk)?, part.positions)?;
         }
         if part.is_complete {
             self.items.finish(out);
@@ -123,14 +140,24 @@ impl Feed {
     }
 }
 
-fn last_event_id(head: &Head) -> Result<Option<u64>> {
+fn after(argument: Argument<'_>) -> Result<Start> {
+    start_after(argument.form.as_str().unwrap_or_default(), "after").map_err(|error| argument.locate(error))
+}
+
+fn last_event_id(head: &Head) -> Result<Option<Start>> {
     let Some(value) = head.headers.get(LAST_EVENT_ID).filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
-    let t = value.to_str().ok().and_then(|text| text.trim().parse().ok());
-    t.map(Some).ok_or_else(|| {
-        invalid(format!("{LAST_EVENT_ID} must be a t"))
-            .hint("send the id of the last event that you received")
-            .with(FIELD, LAST_EVENT_ID)
-    })
+    let start = start_after(value.to_str().unwrap_or_default().trim(), LAST_EVENT_ID);
+    start.map(Some).map_err(|error| error.with(FIELD, LAST_EVENT_ID))
+}
+
+/// Reads a position or a t.
+fn start_after(text: &str, field: &'static str) -> Result<Start> {
+    let seen = v1::Position::parse(text);
+    let t = seen.as_ref().map(|seen| seen.t).or_else(|| text.parse().ok()).ok_or_else(|| {
+        invalid(format!("{field} must be a position or a t"))
+            .hint("send the id of the last event that you received, or the header Annals-Position of a read")
+    })?;
+    Ok(Start { after: Some((t, field)), seen })
 }

@@ -108,7 +108,7 @@ fn responses(operation: &Operation, method: &Method, details: &Details) -> Value
     let mut shared = vec!["400", "401", "403", "404", "default"];
     match operation.action {
         Action::Read(_) => {
-            let names = ["Annals-T", "Annals-Incarnation", "Annals-Next", "ETag"];
+            let names = ["Annals-T", "Annals-Incarnation", "Annals-Position", "Annals-Next", "ETag"];
             let headers = names.map(|name| (name.to_owned(), reference("headers", name)));
             responses["200"]["headers"] = Value::Object(headers.into_iter().collect());
             shared.push("409");

@@ -98,14 +98,24 @@ impl Reading<'_> {
                 self.run(api.prepare_page(caller, request).await?, |events| self.page(events)).await
             }
             Request::Pull(request, shape) => {
-                let write = |v1::PullResponse { incarnation, basis_t, values, transaction_token }| {
-                    self.stream(as_events(shape, (incarnation, basis_t), values, transaction_token))
+                let write = |v1::PullResponse { incarnation, basis_t, mark, values, transaction_token }| {
+                    self.stream(as_events(
+                        shape,
+                        v1::Position { incarnation, t: basis_t, mark },
+                        values,
+                        transaction_token,
+                    ))
                 };
                 self.run(api.prepare_pull(caller, request).await?, write).await
             }
             Request::Entity(request, shape) => {
-                let write = |v1::EntityResponse { incarnation, basis_t, values, transaction_token }| {
-                    self.stream(as_events(shape, (incarnation, basis_t), values, transaction_token))
+                let write = |v1::EntityResponse { incarnation, basis_t, mark, values, transaction_token }| {
+                    self.stream(as_events(
+                        shape,
+                        v1::Position { incarnation, t: basis_t, mark },
+                        values,
+                        transaction_token,
+                    ))
                 };
                 self.run(api.prepare_entity(caller, request).await?, write).await
             }
@@ -169,12 +179,12 @@ impl Reading<'_> {
         let has_columns = matches!(self.read, Read::Query | Read::Datoms);
         let (places, request_id) = (self.places.clone(), self.caller.request_id());
         let encoder = ResultEncoder::new(self.format, &header, has_columns, places, request_id);
-        Ok((Basis::new(header.basis_t, &header.incarnation), encoder))
+        Ok((Basis::new(header.basis_t, &header.incarnation, header.mark), encoder))
     }
 
     fn explanation(&self, response: v1::ExplainResponse) -> Result<Response> {
-        let v1::ExplainResponse { incarnation, basis_t, text, data } = response;
-        let basis = Basis::new(basis_t, &incarnation);
+        let v1::ExplainResponse { incarnation, basis_t, mark, text, data } = response;
+        let basis = Basis::new(basis_t, &incarnation, mark);
         if self.format.media_type == TEXT {
             let lines = format!("{}\n", text.trim_end());
             return Ok(basis.apply(whole(self.format.content_type(), lines.into_bytes())));
@@ -199,7 +209,7 @@ impl Reading<'_> {
             ("current", count(response.current)),
             ("attributes", Edn::vector(response.attributes.into_iter().map(attribute).collect())),
         ]);
-        self.document(Basis::new(response.basis_t, &response.incarnation), result)
+        self.document(Basis::new(response.basis_t, &response.incarnation, response.mark), result)
     }
 
     fn document(&self, basis: Basis, result: Edn) -> Response {
@@ -212,13 +222,13 @@ impl Reading<'_> {
 /// The maps of entities as a result of one column.
 fn as_events(
     shape: ResultShape,
-    (incarnation, basis_t): (Bytes, u64),
+    v1::Position { incarnation, t: basis_t, mark }: v1::Position,
     values: Vec<v1::Value>,
     transaction_token: Bytes,
 ) -> Events {
     let columns = vec![v1::ColumnInfo { name: "entity".to_owned(), r#type: String::new() }];
     let header =
-        v1::ResultHeader { shape: shape.into(), columns, incarnation, basis_t, ..Default::default() };
+        v1::ResultHeader { shape: shape.into(), columns, incarnation, basis_t, mark, ..Default::default() };
     let row_count = values.len() as u32;
     let columns = vec![v1::Column { kind: Some(v1::column::Kind::Values(v1::ValueList { values })) }];
     let chunk = v1::Chunk { row_count, columns, ..v1::Chunk::default() };

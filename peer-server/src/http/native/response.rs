@@ -6,8 +6,10 @@ pub(super) mod rows;
 
 use annals_edn::Edn;
 use annals_server::front_end::Response;
+use annals_wire::v1;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use uuid::Uuid;
 
@@ -15,28 +17,31 @@ use uuid::Uuid;
 pub(super) const NEXT_HEADER: HeaderName = HeaderName::from_static("annals-next");
 const T_HEADER: HeaderName = HeaderName::from_static("annals-t");
 const INCARNATION_HEADER: HeaderName = HeaderName::from_static("annals-incarnation");
+const POSITION_HEADER: HeaderName = HeaderName::from_static("annals-position");
 
 /// The database value that a response refers to. A query without a database has none.
-#[derive(Clone, Copy)]
-pub(super) struct Basis(Option<(u64, Uuid)>);
+pub(super) struct Basis(Option<(v1::Position, Uuid)>);
 
 impl Basis {
-    pub(super) fn new(t: u64, incarnation: &[u8]) -> Basis {
-        Basis(Uuid::from_slice(incarnation).ok().map(|incarnation| (t, incarnation)))
+    /// `mark` is 0 if it is unknown.
+    pub(super) fn new(t: u64, incarnation: &Bytes, mark: u64) -> Basis {
+        let position = v1::Position { incarnation: incarnation.clone(), t, mark };
+        Basis(Uuid::from_slice(incarnation).ok().map(|incarnation| (position, incarnation)))
     }
 
     /// The first fields of a response.
-    pub(super) fn fields(self) -> Vec<(&'static str, Edn)> {
-        let t = or_nil(self.0.map(|(t, _)| count(t)));
-        let incarnation = or_nil(self.0.map(|(_, incarnation)| Edn::uuid(incarnation.as_u128())));
+    pub(super) fn fields(&self) -> Vec<(&'static str, Edn)> {
+        let t = or_nil(self.0.as_ref().map(|(position, _)| count(position.t)));
+        let incarnation = or_nil(self.0.as_ref().map(|(_, incarnation)| Edn::uuid(incarnation.as_u128())));
         vec![("t", t), ("incarnation", incarnation)]
     }
 
-    /// Adds the headers that repeat these fields.
+    /// Adds the headers that repeat these fields, and the position from which the change feed continues.
     pub(super) fn apply(self, mut response: Response) -> Response {
-        if let Some((t, incarnation)) = self.0 {
-            response.headers_mut().insert(T_HEADER, t.into());
+        if let Some((position, incarnation)) = self.0 {
+            response.headers_mut().insert(T_HEADER, position.t.into());
             set_header(&mut response, INCARNATION_HEADER, incarnation.to_string());
+            set_header(&mut response, POSITION_HEADER, position.to_string());
         }
         response
     }

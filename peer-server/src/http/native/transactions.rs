@@ -111,7 +111,8 @@ async fn respond(
     report: v1::TransactionReport,
     fields: Vec<(&'static str, Edn)>,
 ) -> Result<Response> {
-    let (basis, is_small) = (Basis::new(report.t, &report.incarnation), report.datom_count <= INLINE_DATOMS);
+    let (basis, is_small) =
+        (Basis::new(report.t, &report.incarnation, report.mark), report.datom_count <= INLINE_DATOMS);
     let encode = move || encode(format.syntax, &report, fields);
     let body = match is_small {
         true => encode()?,
@@ -126,7 +127,7 @@ fn encode(
     report: &v1::TransactionReport,
     further: Vec<(&'static str, Edn)>,
 ) -> Result<Vec<u8>> {
-    let mut fields = Basis::new(report.t, &report.incarnation).fields();
+    let mut fields = Basis::new(report.t, &report.incarnation, report.mark).fields();
     fields.extend([("tx", count(report.tx)), ("instant", Edn::instant(report.instant_ms))]);
     fields.extend(further);
     fields.push(("datom_count", count(report.datom_count)));

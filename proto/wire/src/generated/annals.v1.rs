@@ -1035,6 +1035,9 @@ pub struct SyncResponse {
     /// The lineage hash at `t`. Only transactors set it, and not for a caller with a policy.
     #[prost(bytes = "bytes", tag = "3")]
     pub lineage: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `t`.
+    #[prost(fixed64, tag = "4")]
+    pub mark: u64,
 }
 /// Whether attributes must be declared before they are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -4288,8 +4291,9 @@ pub struct DatabaseValue {
     /// Speculative transactions as structured values. Mutually exclusive with `with`.
     #[prost(message, repeated, tag = "8")]
     pub speculated: ::prost::alloc::vec::Vec<TransactionData>,
-    /// The incarnation (16 bytes) that `at_least_t` refers to. If the name now belongs to another incarnation, the server
-    /// reads that incarnation, including every transaction acknowledged before the call.
+    /// The incarnation (16 bytes) in which the client has seen `at_least_t`. With `seen_mark`, they form a `Position`. If
+    /// the database no longer has it, the server reads the current state, including every transaction acknowledged before
+    /// the call. The basis of the response can then be less than `at_least_t`.
     #[prost(bytes = "bytes", tag = "9")]
     pub seen_incarnation: ::prost::bytes::Bytes,
     /// Reads within a serializable transaction: from its snapshot, with its writes applied. It cannot be combined with
@@ -4297,6 +4301,24 @@ pub struct DatabaseValue {
     /// have the same name and state. Subscriptions, Explain and DbStats do not support it.
     #[prost(message, optional, tag = "10")]
     pub transaction: ::core::option::Option<TransactionState>,
+    /// The `Position.mark` of `at_least_t` or `exactly_t`, if known. A read at `exactly_t` fails with DIVERGED if that t
+    /// now belongs to another transaction.
+    #[prost(fixed64, tag = "11")]
+    pub seen_mark: u64,
+}
+/// A committed state of a database, and the history that led to it. After a restore or a rollback, the same t can belong
+/// to another transaction. See docs/design/positions.md.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    /// The incarnation of the database (16 bytes).
+    #[prost(bytes = "bytes", tag = "1")]
+    pub incarnation: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub t: u64,
+    /// Distinguishes the transaction at `t` from those of other histories. Only a server can compare two marks. If 0, the
+    /// mark is unknown, and any transaction matches.
+    #[prost(fixed64, tag = "3")]
+    pub mark: u64,
 }
 /// A serializable transaction in progress. See docs/design/serializable.md.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4459,6 +4481,9 @@ pub struct ResultHeader {
     /// Identifies the result. It is the same for all parts of one result.
     #[prost(bytes = "bytes", tag = "7")]
     pub cursor_id: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "10")]
+    pub mark: u64,
 }
 /// The last message of every result.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4555,6 +4580,9 @@ pub struct TransactionReport {
     /// To get all of them, resend the transaction with the same id and a larger `answer_bytes`.
     #[prost(uint64, tag = "9")]
     pub tempid_count: u64,
+    /// The `Position.mark` of `t`.
+    #[prost(fixed64, tag = "11")]
+    pub mark: u64,
 }
 /// The shape of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -5986,6 +6014,9 @@ pub struct ExplainResponse {
     /// The plan as an EDN map. See docs/query-performance.md.
     #[prost(string, tag = "4")]
     pub data: ::prost::alloc::string::String,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "5")]
+    pub mark: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PullRequest {
@@ -6022,6 +6053,9 @@ pub struct PullResponse {
     /// The next `TransactionState.token`, if the read was part of a transaction.
     #[prost(bytes = "bytes", tag = "4")]
     pub transaction_token: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "6")]
+    pub mark: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SpeculateRequest {
@@ -6051,6 +6085,9 @@ pub struct SpeculateResponse {
     /// The next `TransactionState.token`, if the read was part of a transaction.
     #[prost(bytes = "bytes", tag = "4")]
     pub transaction_token: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "5")]
+    pub mark: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DatomsRequest {
@@ -6206,6 +6243,9 @@ pub struct EntityResponse {
     /// The next `TransactionState.token`, if the read was part of a transaction.
     #[prost(bytes = "bytes", tag = "4")]
     pub transaction_token: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "5")]
+    pub mark: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DbStatsRequest {
@@ -6232,6 +6272,9 @@ pub struct DbStatsResponse {
     /// Statistics per attribute, sorted by ident. Attributes without datoms are omitted.
     #[prost(message, repeated, tag = "5")]
     pub attributes: ::prost::alloc::vec::Vec<AttributeStats>,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "6")]
+    pub mark: u64,
 }
 /// The statistics of one attribute.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7452,8 +7495,9 @@ pub struct LiveRequest {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LiveOpen {
     /// The database. Its view and filters apply to all subscriptions, and its read level to the first update. `exactly_t`
-    /// and speculative transactions are invalid. A client that reconnects sets `incarnation` and `at_least_t` from the
-    /// last update, so that its basis never goes back.
+    /// and speculative transactions are invalid. At the level `linearizable`, that also holds for the first change of
+    /// each later subscription. At another level, a client that reconnects sets `seen_incarnation`, `at_least_t` and
+    /// `seen_mark` from the last update, so that its basis goes back only after a restore or a rollback.
     #[prost(message, optional, tag = "1")]
     pub database: ::core::option::Option<DatabaseValue>,
     /// The minimum time between two updates, in milliseconds. Changes in between are coalesced. It does not delay the
@@ -7610,7 +7654,7 @@ pub struct LiveAdvance {
     /// The incarnation of the database (16 bytes).
     #[prost(bytes = "bytes", tag = "1")]
     pub incarnation: ::prost::bytes::Bytes,
-    /// The basis t of all subscriptions. It never decreases.
+    /// The basis t of all subscriptions. It never decreases within a call.
     #[prost(uint64, tag = "2")]
     pub basis_t: u64,
     /// The `:db/txInstant` of the basis, in milliseconds since 1970-01-01T00:00:00Z, or 0 for an empty database.
@@ -7625,6 +7669,9 @@ pub struct LiveAdvance {
     /// With `for_replica`: the `HistoryPoint.fingerprint` of the basis.
     #[prost(bytes = "bytes", tag = "6")]
     pub fingerprint: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "7")]
+    pub mark: u64,
 }
 /// A change of one subscription. Every new subscription gets one, even if it is empty.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7718,6 +7765,9 @@ pub struct FollowRequest {
     /// See `StreamOptions.row_format`.
     #[prost(uint32, tag = "3")]
     pub row_format: u32,
+    /// If set, the stream fails with DIVERGED unless the database has this position. It is usually that of `after_t`.
+    #[prost(message, optional, tag = "4")]
+    pub seen: ::core::option::Option<Position>,
 }
 /// A part of the log. The first response has no datoms, and an idle stream gets such a response every 10 seconds.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7727,12 +7777,18 @@ pub struct FollowResponse {
     #[prost(message, optional, tag = "1")]
     pub datoms: ::core::option::Option<Chunk>,
     /// All transactions up to this t have been sent completely. To resume, discard the datoms with a greater t, and pass
-    /// it as `after_t`, together with the incarnation.
+    /// it as `after_t`, and its position as `seen`.
     #[prost(uint64, tag = "2")]
     pub through_t: u64,
     /// The incarnation of the database (16 bytes).
     #[prost(bytes = "bytes", tag = "3")]
     pub incarnation: ::prost::bytes::Bytes,
+    /// The `Position.mark` of `through_t`.
+    #[prost(fixed64, tag = "4")]
+    pub mark: u64,
+    /// The `Position.mark` of each distinct t in `datoms`, in order.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub marks: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainSubscriptionRequest {
@@ -7756,6 +7812,9 @@ pub struct ExplainSubscriptionResponse {
     /// The report as an EDN map. See docs/query-performance.md.
     #[prost(string, tag = "4")]
     pub data: ::prost::alloc::string::String,
+    /// The `Position.mark` of `basis_t`.
+    #[prost(fixed64, tag = "5")]
+    pub mark: u64,
 }
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
@@ -7873,7 +7932,8 @@ pub mod live_service_client {
                 .insert(GrpcMethod::new("annals.v1.LiveService", "Live"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced.
+        /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced. The call
+        /// fails with DIVERGED if a transaction that it has covered is lost in a rollback.
         pub async fn follow(
             &mut self,
             request: impl tonic::IntoRequest<super::FollowRequest>,
@@ -7958,7 +8018,8 @@ pub mod live_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced.
+        /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced. The call
+        /// fails with DIVERGED if a transaction that it has covered is lost in a rollback.
         async fn follow(
             &self,
             request: tonic::Request<super::FollowRequest>,

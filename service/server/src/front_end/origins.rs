@@ -20,8 +20,7 @@ use crate::auth::Principal;
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, DELETE";
 const ALLOWED_HEADERS: &str = "accept, authorization, cache-control, content-type, idempotency-key, \
                                if-none-match, last-event-id, no-return-value, token, traceparent, tracestate";
-const EXPOSED_HEADERS: &str =
-    "annals-incarnation, annals-next, annals-t, etag, retry-after, www-authenticate, x-request-id";
+const EXPOSED_HEADERS: &str = "annals-incarnation, annals-next, annals-position, annals-t, etag, retry-after, www-authenticate, x-request-id";
 /// How long a browser may reuse the response to a preflight request.
 const PREFLIGHT_SECONDS: &str = "600";
 

@@ -51,6 +51,7 @@ mod references;
 mod reindexing;
 mod repl;
 mod replicas;
+mod rollbacks;
 mod round_trips;
 mod schemas;
 mod sealed_tokens;

@@ -30,10 +30,19 @@ async fn a_level_or_a_token_shows_the_writes_of_another_client() {
         );
     }
     assert_eq!(reader.at_least("x.1").err().map(|error| error.code()), Some(Code::InvalidArgument));
-    let ahead = reader.at_least(&format!("{}0", writer.read_token(DATABASE))).expect("a token");
-    assert_eq!(count(&ahead, 100).await, None);
+    // The tokens of 0.3.0 have no mark. A t that does not exist is lost, so it requires only the current state.
+    let token = writer.read_token(DATABASE);
+    let (unmarked, _) = token.rsplit_once('.').expect("a mark");
+    let ahead =
+        reader.with_read_level(ReadLevel::Session).at_least(&format!("{unmarked}0")).expect("a token");
+    assert_eq!(
+        (count(&reader.at_least(unmarked).expect("a token"), 0).await, count(&ahead, 0).await),
+        (Some(30), Some(30))
+    );
     signal(Signal::KILL, load::leader(&writer).await.pid);
     assert_eq!(count(&linearizable, 100).await, None);
+    assert_eq!(count(&linearizable.at_least(&token).expect("a token"), 100).await, None);
+    assert_eq!(count(&ahead, 100).await, None);
     assert_eq!(
         (count(&reader, 0).await, count(&reader.with_read_level(stale), 0).await),
         (Some(30), Some(30))

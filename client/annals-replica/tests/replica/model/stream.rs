@@ -165,6 +165,7 @@ impl Stream {
             excised_t: db.last_excision()?.0,
             schema_on_read: false,
             fingerprint: server.point(basis).map_or(Bytes::from_static(&[0; 16]), |point| point.fingerprint),
+            mark: 0,
         };
         let outcomes = self.outcomes.drain(..included).map(|(_, outcome)| outcome).collect();
         responses.push(v1::LiveResponse { outcomes, ..Default::default() });

@@ -230,6 +230,7 @@ pub(super) fn header(db: &Db, shape: v1::ResultShape, columns: &[(&str, &str)]) 
         columns: columns.iter().map(column).collect(),
         incarnation: incarnation_to_wire(db.incarnation()),
         basis_t: db.basis().0,
+        mark: db.mark().0,
         ..v1::ResultHeader::default()
     }
 }

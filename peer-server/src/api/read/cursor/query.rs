@@ -20,17 +20,17 @@ pub use annals_results::queries::entities;
 use annals_results::queries::{self, is_main, prepare, text_of, too_few};
 use annals_results::queries::{PreparedQueries, check_pattern};
 use annals_transport::child_span;
-use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
+use annals_wire::db::{value_from_wire, value_to_wire};
 use annals_wire::v1::query_input::Input as Given;
 use annals_wire::value::from_edn;
 use annals_wire::{Message, v1};
-use bytes::Bytes;
 
 use super::chunks::{Batch, Cells, Chunks};
 use super::places::Texts;
 use super::token::{self, Lead};
 use super::{Page, Producer, Sink};
 use crate::Result;
+use crate::api::position::position_of;
 use crate::api::read::QUERY_BYTES;
 use crate::api::read::plans::{CachedQueries, Plans};
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
@@ -235,11 +235,10 @@ impl Ask {
         prepared.map_err(|error| self.texts.told(error))
     }
 
-    /// The incarnation and basis of the first database that is read.
+    /// The position of the first database that is read.
     #[must_use]
-    pub fn basis(&self) -> (Vec<u8>, u64) {
-        database(&self.arguments)
-            .map_or_else(Default::default, |db| (incarnation_to_wire(db.incarnation()).into(), db.basis().0))
+    pub fn position(&self) -> v1::Position {
+        database(&self.arguments).map(position_of).unwrap_or_default()
     }
 }
 
@@ -280,13 +279,10 @@ fn lead(position: &Position) -> Option<Lead> {
 
 impl Producer for Run {
     fn header(&self) -> v1::ResultHeader {
-        let db = database(&self.arguments);
+        let v1::Position { incarnation, t: basis_t, mark } =
+            database(&self.arguments).map(position_of).unwrap_or_default();
         let header = prepared_header(self.texts.main(), &self.prepared, &self.arguments);
-        v1::ResultHeader {
-            incarnation: db.map_or_else(Bytes::new, |db| incarnation_to_wire(db.incarnation())),
-            basis_t: db.map_or(0, |db| db.basis().0),
-            ..header
-        }
+        v1::ResultHeader { incarnation, basis_t, mark, ..header }
     }
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {

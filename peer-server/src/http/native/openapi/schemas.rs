@@ -57,6 +57,7 @@ fn of(kind: &Kind) -> Value {
         Kind::Choice(choices) => json!({ "type": "string", "enum": choices }),
         Kind::Instant => reference("schemas", "Instant"),
         Kind::Time => reference("schemas", "Time"),
+        Kind::Position => reference("schemas", "Position"),
         Kind::Entity => reference("schemas", "Entity"),
         Kind::Value => reference("schemas", "Value"),
         Kind::Transaction => reference("schemas", "Transaction"),

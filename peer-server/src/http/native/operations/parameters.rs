@@ -36,6 +36,8 @@ pub enum Kind {
     Instant,
     /// A t, the entity id of a transaction, or an instant.
     Time,
+    /// A position as a string, or a t.
+    Position,
     /// An entity id, an ident as a string, or a lookup ref `[attribute, value]`.
     Entity,
     /// Any value.
@@ -188,7 +190,11 @@ pub(super) const OPTIONS: &[Parameter] = &[
 ];
 
 pub(super) const CHANGES: &[Parameter] = &[
-    optional("after", COUNT, "Start after this t. Defaults to now. The Last-Event-ID header overrides it."),
+    optional(
+        "after",
+        Kind::Position,
+        "Start after this position or t. Defaults to now. The Last-Event-ID header overrides it.",
+    ),
     optional(ACCESS_TOKEN, Kind::Text, "The credential, for clients that cannot set a header."),
 ];
 

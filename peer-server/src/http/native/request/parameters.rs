@@ -40,7 +40,7 @@ impl<'a> Parameters<'a> {
         let parameter =
             self.new_parameter(name).map_err(|error| source.locate(error, excerpt(name), Span::NONE))?;
         let form = match parameter.kind {
-            Kind::Text | Kind::Uuid | Kind::Choice(_) | Kind::Edn => Edn::string(text),
+            Kind::Text | Kind::Uuid | Kind::Choice(_) | Kind::Edn | Kind::Position => Edn::string(text),
             _ if text.trim_start().starts_with(['[', '{', '"']) => {
                 json::read(text.as_bytes()).map_err(|error| {
                     let hint = "write a structured value in a URL as JSON, such as [\"book/isbn\",\"b1\"]";

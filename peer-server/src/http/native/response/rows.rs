@@ -1,5 +1,6 @@
 //! Encodes the chunks of a result as they arrive, in constant memory.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error};
@@ -50,6 +51,8 @@ pub struct Items {
     open: Option<i64>,
     /// Whether the consumer must read again after that transaction.
     needs_resync: bool,
+    /// The positions of the transactions that have not been started, which become the ids of their events.
+    positions: VecDeque<v1::Position>,
 }
 
 /// What surrounds each item.
@@ -91,7 +94,7 @@ impl ResultEncoder {
             (CSV, Some(keys)) => csv::write_header(&mut start, &keys.names),
             (CSV, None) => csv::write_header(&mut start, header.columns.iter().map(|column| &column.name)),
             _ => {
-                let mut fields = Basis::new(header.basis_t, &header.incarnation).fields();
+                let mut fields = Basis::new(header.basis_t, &header.incarnation, header.mark).fields();
                 fields.extend(has_columns.then(|| ("columns", columns(syntax, header))));
                 syntax.open(&mut start, &fields);
                 syntax.field(&mut start, "result");
@@ -193,6 +196,18 @@ impl Items {
         Ok(())
     }
 
+    /// Writes a part of the change feed, given the position of each transaction in it.
+    pub fn write_events(
+        &mut self,
+        out: &mut Vec<u8>,
+        rows: &Rows<'_>,
+        positions: Vec<v1::Position>,
+    ) -> Result<()> {
+        self.positions = positions.into();
+        self.positions.pop_front_if(|first| Some(first.t.cast_signed()) == self.open);
+        self.write(out, rows)
+    }
+
     /// Ends the transaction that is being written, if any.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         if self.open.take().is_some() {
@@ -211,7 +226,17 @@ impl Items {
     }
 
     fn new(syntax: Syntax, framing: Framing, row: RowLayout) -> Items {
-        Items { syntax, framing, row, is_log: false, is_empty: true, open: None, needs_resync: false }
+        let positions = VecDeque::new();
+        Items {
+            syntax,
+            framing,
+            row,
+            is_log: false,
+            is_empty: true,
+            open: None,
+            needs_resync: false,
+            positions,
+        }
     }
 
     fn of(syntax: Syntax, framing: Framing, header: &v1::ResultHeader) -> Items {
@@ -235,7 +260,10 @@ impl Items {
         self.finish(out);
         self.begin_item(out);
         if self.framing == Framing::Events {
-            out.extend_from_slice(format!("id: {t}\ndata: ").as_bytes());
+            let position = self.positions.pop_front().filter(|position| position.t == t.cast_unsigned());
+            let position =
+                position.ok_or_else(|| Error::new(Code::Internal, "a transaction has no position"))?;
+            out.extend_from_slice(format!("id: {position}\ndata: ").as_bytes());
         }
         self.open = Some(t);
         self.syntax.open(out, &[("t", Edn::long(t)), ("tx", rows.edn(row, LOG_TX_COLUMN)?)]);

@@ -118,6 +118,7 @@ impl Observer {
             database: Some(latest(DOCS)),
             after_t: Some(0),
             row_format: 3,
+            seen: None,
         });
         let log = caller.service().follow(request).await.expect("the log").into_inner();
         Observer { name, caller, streams, log, visible: BTreeSet::new() }

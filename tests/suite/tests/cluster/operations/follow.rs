@@ -37,6 +37,8 @@ impl Follower {
             let response = self.next().await.expect("a response");
             if let Some(chunk) = &response.datoms {
                 let rows = Rows::new(chunk).expect("rows");
+                let is_first = |row: &usize| *row == 0 || rows.edn(*row, 0).ok() != rows.edn(row - 1, 0).ok();
+                assert_eq!(response.marks.len(), (0..rows.len()).filter(is_first).count());
                 for row in 0..rows.len() {
                     let Cell::Long(t) = rows.cell(row, 0) else { panic!("the first column is t") };
                     assert!(t.cast_unsigned() > through_t, "transaction {t} was reported as complete");
@@ -60,7 +62,7 @@ impl Follower {
 }
 
 fn after(after_t: Option<u64>) -> v1::FollowRequest {
-    v1::FollowRequest { database: Some(value(DATABASE)), after_t, row_format: 0 }
+    v1::FollowRequest { database: Some(value(DATABASE)), after_t, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,6 +92,24 @@ async fn a_follower_gets_whole_transactions_from_any_t_under_its_policy() {
     let mut visible = tenant.through(last).await.0;
     visible.retain(|(t, _)| *t >= start);
     assert_eq!(visible, small[..1]);
+    site.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_policy_hides_the_id_in_a_mark_but_not_a_rollback() {
+    const ID_BITS: u64 = (1 << 20) - 1;
+    let site = Site::start().await;
+    let t = site.commit(r#"[{:note/tenant "globex"}]"#).await;
+    let tenant = jwt("ann", "acme", 3600);
+    let first = async |credential: &str, seen| {
+        Follower::start(&site, credential, v1::FollowRequest { seen, ..after(Some(t)) }).await?.next().await
+    };
+    let v1::FollowResponse { incarnation, mark, .. } = first(PAIR, None).await.expect("a response");
+    let with = |mark| Some(v1::Position { incarnation: incarnation.clone(), t, mark });
+    let other_id = (mark & !ID_BITS) | ((mark & ID_BITS) % ID_BITS + 1);
+    assert_eq!(first(PAIR, with(other_id)).await.err(), Some(Code::Diverged));
+    assert_eq!(first(&tenant, with(other_id)).await.map(|response| response.mark), Ok(mark & !ID_BITS));
+    assert_eq!(first(&tenant, with(mark + ID_BITS + 1)).await.err(), Some(Code::Diverged));
     site.cluster.stop().await;
 }
 
