@@ -236,7 +236,7 @@ impl Databases {
     pub(crate) async fn at_basis(
         &self,
         name: &str,
-        basis: &v1::SyncResponse,
+        basis: &v1::FeedPosition,
         earlier: Option<(Incarnation, u64)>,
         timeout: Duration,
     ) -> Result<Option<Arc<Database>>> {

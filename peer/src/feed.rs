@@ -232,7 +232,8 @@ impl Feed {
     ) -> Result<Messages> {
         let requests = ReceiverStream::new(requests);
         if let Some(local) = self.paths.local_feed.get() {
-            let items = local(requests.map(Ok).boxed()).await.map_err(|status| from_status(&status))?;
+            let items =
+                local.subscribe(requests.map(Ok).boxed()).await.map_err(|status| from_status(&status))?;
             return Ok(items.map(|item| item?.into_message()).boxed());
         }
         let channel = annals_transport::connect(endpoint, &self.identity, &ConnectOptions::node())?;

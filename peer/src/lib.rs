@@ -2,7 +2,7 @@
 //!
 //! A peer subscribes to the feed of any transactor and maintains its databases as immutable values, which queries read
 //! locally. It does not serve clients (the peer server does) or evaluate a cluster's transactions. The peer
-//! server and applications embed it. It owns two tasks, the feed and the maintenance worker, and one value per
+//! server and applications embed it. Its tasks include the feed and the maintenance worker. It owns one value per
 //! database, which is replaced as transactions arrive. While all transactors are down, it continues to serve reads at
 //! its current basis. [`Peer::stop`] ends the tasks. With [`Loading`], it keeps only the databases that are in use.
 //!
@@ -10,13 +10,15 @@
 //! of the standalone ones; see [`Peer::standalone`].
 //!
 //! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, [`feed`] the
-//! subscription, `paths` the transactors that respond, `observations` the health of the process, and `maintenance`
+//! subscription, `confirmations` the round trips of linearizable reads,
+//! `paths` the transactors that respond, `observations` the health of the process, and `maintenance`
 //! the worker that prepares values for readers. [`roots`] opens published roots,
 //! [`spill`] provides disk space for large queries, [`Stores`] serves the databases in stores, and [`open`] opens one
 //! without a runtime. `loss_report` reports the databases that have lost a segment, and `warming` shares hot leaves.
 //!
 //! Except for [`open`], this crate is internal to Annals: its items can change in any release.
 
+mod confirmations;
 mod database;
 pub mod databases;
 pub mod feed;

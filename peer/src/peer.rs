@@ -1,5 +1,7 @@
 //! The handle of a running peer.
 
+mod confirmed;
+
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,8 +16,9 @@ use annals_wire::{from_status, is_broken, v1};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response};
+use tonic::Request;
 
+use crate::confirmations::{Confirmations, Members};
 use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
 use crate::observations::Observations;
@@ -77,12 +80,14 @@ pub struct Peer {
     tasks: Tasks,
     task: Arc<tokio::sync::Mutex<Option<JoinHandle<()>>>>,
     stores: Option<Stores>,
+    confirmations: Arc<Confirmations>,
     shared_basis: Arc<SharedBasis>,
     pub(crate) observations: Arc<Observations>,
 }
 
 annals_db::thread_safe! {
-    Peer: databases, group, access, paths, selection, connections, stop, tasks, task, stores, shared_basis, observations
+    Peer: databases, group, access, paths, selection, connections, stop, tasks, task, stores, confirmations,
+    shared_basis, observations
 }
 
 impl Peer {
@@ -157,6 +162,12 @@ impl Peer {
         };
         let tasks = Tasks::default();
         tasks.spawn("transactor probes", paths.clone().maintain(identity.clone(), group.clone()));
+        let members = Arc::new(Members::new(paths.transactors.clone(), group.clone(), identity.clone()));
+        let confirmations = Arc::<Confirmations>::default();
+        tasks.spawn(
+            "confirmations",
+            confirmations.clone().run(move |request| members.clone().confirm(request)),
+        );
         let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
         tasks.spawn("maintenance worker", worker);
         let vital = tasks.vital("novelty feed");
@@ -166,6 +177,7 @@ impl Peer {
         });
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
         Ok(Peer {
+            confirmations,
             shared_basis: Arc::default(),
             observations,
             databases,
@@ -214,6 +226,7 @@ impl Peer {
 
     fn without_cluster(stores: Stores, identity: TlsIdentity) -> Peer {
         Peer {
+            confirmations: Arc::default(),
             shared_basis: Arc::default(),
             observations: Arc::default(),
             databases: stores.catalog().clone(),
@@ -425,13 +438,21 @@ impl Peer {
         // The load overlaps with the request for the basis.
         let _waiter = self.databases.get(name).is_err().then(|| self.databases.demand.request(name));
         let deadline = Instant::now() + timeout;
+        match self.confirmed(name, timeout).await? {
+            Some(database) => Ok(database),
+            None => Box::pin(self.synced_through_one(name, deadline)).await,
+        }
+    }
+
+    /// Asks one transactor at a time to confirm the basis with the others.
+    async fn synced_through_one(&self, name: &str, deadline: Instant) -> Result<Arc<Database>> {
         let left = || deadline.saturating_duration_since(Instant::now());
         let mut last = Error::new(Code::Unreachable, "no transactor answered");
         let mut timeouts = SYNC_TIMEOUT_BACKOFF;
         loop {
             let waits = timeouts.pause();
             for endpoint in self.by_likelihood() {
-                let earlier = self.databases.get(name).ok().map(|it| (it.incarnation, it.basis()));
+                let earlier = self.held_position(name);
                 let send = Box::pin(self.ask_basis(&endpoint, name, left()));
                 let response = self.shared_basis.request(&endpoint, name, send);
                 match tokio::time::timeout(waits.min(left()), response).await {
@@ -494,7 +515,7 @@ impl Peer {
     }
 
     /// Requests the incarnation and committed t of the named database, confirmed by a majority.
-    async fn ask_basis(&self, endpoint: &str, name: &str, timeout: Duration) -> Result<v1::SyncResponse> {
+    async fn ask_basis(&self, endpoint: &str, name: &str, timeout: Duration) -> Result<v1::FeedPosition> {
         let channel = self.connections.to(endpoint)?;
         let mut request = Request::new(v1::SyncRequest {
             database: name.to_string(),
@@ -506,7 +527,8 @@ impl Peer {
         if answer.as_ref().is_err_and(|status| is_broken(status) && status.code() != tonic::Code::Cancelled) {
             self.paths.record(endpoint.to_owned(), false);
         }
-        answer.map(Response::into_inner).map_err(|status| from_status(&status))
+        let basis = answer.map_err(|status| from_status(&status))?.into_inner();
+        Ok(v1::FeedPosition { incarnation: basis.incarnation, t: basis.t, lineage: basis.lineage })
     }
 
     /// The configured transactors: first the leader, then the source of the feed, and last those that have stopped

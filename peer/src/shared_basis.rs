@@ -1,4 +1,4 @@
-//! Lets linearizable reads that arrive together share one request for the latest basis.
+//! Lets linearizable reads that arrive together share one request to a single transactor for the latest basis.
 //!
 //! A read joins only a request that has not been sent yet, so the response covers every commit that preceded the read.
 
@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use annals_wire::v1::SyncResponse;
+use annals_wire::v1::FeedPosition;
 use futures_util::future::maybe_done;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ struct Unsent {
     endpoint: String,
     database: String,
     /// `None` after an error, which may be due to the deadline of its sender.
-    response: OnceCell<Option<SyncResponse>>,
+    response: OnceCell<Option<FeedPosition>>,
     /// When it stops taking callers, because the future of its sender may no longer be polled.
     until: Instant,
 }
@@ -35,8 +35,8 @@ impl SharedBasis {
         &self,
         endpoint: &str,
         database: &str,
-        send: impl Future<Output = Result<SyncResponse>>,
-    ) -> Result<SyncResponse> {
+        send: impl Future<Output = Result<FeedPosition>>,
+    ) -> Result<FeedPosition> {
         let request = self.join(endpoint, database);
         let mut send = pin!(maybe_done(send));
         let shared = request.response.get_or_init(|| async {
@@ -80,7 +80,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_unsent_requests_for_the_same_database_are_shared() {
         let shared = SharedBasis::default();
-        let at = async |t| Ok(SyncResponse { t, ..SyncResponse::default() });
+        let at = async |t| Ok(FeedPosition { t, ..FeedPosition::default() });
         let read = async |database, t| shared.request("node", database, at(t)).await.unwrap().t;
         assert_eq!(tokio::join!(read("a", 1), read("a", 2), read("b", 3)), (1, 1, 3));
         let overlapped = async {

@@ -16,10 +16,8 @@ from launcher import ANNALS, TIMEOUT_SECONDS, Servers
 from server import Faults, Request, proxy
 
 NUMBERS = count()
-# A command prints this if the store is very slow. Its result is checked all the same.
-SLOW_STORE = re.compile(r"^the result may be stale: .*\n", re.MULTILINE)
-# A writer also warns before it resends a transaction, for example if a segment that it needs was collected.
-WARNINGS = re.compile(rf"{SLOW_STORE.pattern}|^\S+ +WARN \S+ cannot confirm a commit: .*\n", re.MULTILINE)
+# A writer warns before it resends a transaction, for example if a segment that it needs was collected.
+WARNINGS = re.compile(r"^\S+ +WARN \S+ cannot confirm a commit: .*\n", re.MULTILINE)
 
 
 class Healthy(Faults):
@@ -118,10 +116,10 @@ def finish(process: subprocess.Popen[str], text: str | None = None) -> tuple[int
     return process.returncode, output
 
 
-def next_line(process: subprocess.Popen[str], skipped: re.Pattern[str] = SLOW_STORE) -> str:
+def next_line(process: subprocess.Popen[str], skipped: re.Pattern[str] | None = None) -> str:
     """The next line of output that does not match `skipped`. It is empty if the process has ended."""
     assert process.stdout
-    return next((line for line in iter(process.stdout.readline, "") if not skipped.match(line)), "")
+    return next((line for line in iter(process.stdout.readline, "") if not (skipped and skipped.match(line))), "")
 
 
 @contextmanager

@@ -172,13 +172,12 @@ def test_a_late_index_job_changes_nothing() -> None:
 
 
 @pytest.mark.full
-def test_a_slow_bucket_gives_no_warning_of_a_stale_result() -> None:
+def test_a_query_waits_for_a_slow_bucket() -> None:
     hold = Hold(lambda request: request.client == "reader" and "list-type" in request.path)
     with bucket(hold) as store:
         create(store)
         reader = store.start("reader", "query", "db", "[:find ?n . :where [:state :state/counter ?n]]")
         assert hold.reached.wait(TIMEOUT_SECONDS), finish(reader)
-        # A command waits for only a second for the transactors of a cluster.
         time.sleep(1.5)
         hold.released.set()
         assert finish(reader) == (0, "0\n")

@@ -10,7 +10,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
-from bucket import SLOW_STORE, WARNINGS, Bucket, Healthy, bucket, finish, next_line
+from bucket import WARNINGS, Bucket, Healthy, bucket, finish, next_line
 from history import QUERY, SCHEMA, History, Read, Write, check
 from launcher import TIMEOUT_SECONDS
 from server import Request
@@ -141,7 +141,7 @@ class Workload:
             start = time.monotonic()
             code, output = finish(self.start(client, "query", "db", QUERY, "--format", "json"))
             if code == 0:
-                self.history.reads.append(Read(start, time.monotonic(), SLOW_STORE.sub("", output)))
+                self.history.reads.append(Read(start, time.monotonic(), output))
             else:
                 # Garbage is collected without a retention period, so a query can lose its segments.
                 assert "error SEGMENT_UNAVAILABLE" in output, f"query: exit code {code}: {output}"

@@ -283,6 +283,8 @@ class Cluster:
                 domain = self.domain.format(part=part)
                 served = part and pod not in self.unready
                 lines.append(f"{address} {pod}" + (f" {pod}.{domain} {domain}" if served else ""))
+                if part == "transactor":
+                    lines.append(f"{address} {pod}-stable.{domain.partition('.')[2]}")
             # One write over all of the old text: no pod finds the file empty.
             hosts.write("\n".join(lines).ljust(HOSTS_BYTES, "\n").encode())
 

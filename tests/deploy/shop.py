@@ -13,8 +13,6 @@ from pods import DEADLINE, Cluster, Pod
 
 NUMBERS = "[:find [?n ...] :where [_ :order/number ?n]]"
 SCHEMA = "[{:db/ident :order/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"
-# A read warns if catching up takes over a second, which a busy host can cause.
-STALE = "the result may be stale"
 
 
 def client(cluster: Cluster, name: str, image: Path | None = None) -> Pod:
@@ -46,7 +44,6 @@ class Shop:
         cluster.annals("db", "create", "shop")
         self.pod = client(cluster, "shop", image)
         self.written: list[int] = []
-        self.stale = 0
         transact(self.pod, "shop", SCHEMA)
         self.write()
 
@@ -56,12 +53,7 @@ class Shop:
         self.written.append(number)
 
     def read(self, database: str = "shop") -> list[int]:
-        deadline = time.monotonic() + DEADLINE
-        while (said := self.pod.execute("query", database, NUMBERS)).startswith(STALE):
-            print(said.partition("\n")[0])
-            self.stale += 1
-            assert time.monotonic() < deadline, said
-        return numbers(said)
+        return numbers(self.pod.execute("query", database, NUMBERS))
 
     def expect_all(self) -> None:
         """Each order is there once; a peer server may be a moment behind."""
@@ -82,7 +74,7 @@ class Shop:
                         failures.append(f"{time.strftime('%T')} {error}")
                     seconds.append(time.monotonic() - began)
 
-        thread, stale_before = threading.Thread(target=work), self.stale
+        thread = threading.Thread(target=work)
         thread.start()
         try:
             yield
@@ -92,5 +84,4 @@ class Shop:
             print(f"{len(seconds)} calls, {len(failures)} failed, the longest {max(seconds, default=0):.2f} s")
             print(*failures[:10], sep="\n")
         assert seconds and not failures
-        assert self.stale - stale_before <= max(1, len(seconds) // 20), "stale reads are the exception"
         self.expect_all()

@@ -714,6 +714,51 @@ spec:
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
+  name: annals-transactor-0-stable
+  namespace: db
+spec:
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - {appProtocol: tcp, name: grpc, port: 7101, targetPort: grpc}
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals,
+    statefulset.kubernetes.io/pod-name: annals-transactor-0}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
+  name: annals-transactor-1-stable
+  namespace: db
+spec:
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - {appProtocol: tcp, name: grpc, port: 7101, targetPort: grpc}
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals,
+    statefulset.kubernetes.io/pod-name: annals-transactor-1}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.3.0, helm.sh/chart: annals-0.7.0}
+  name: annals-transactor-2-stable
+  namespace: db
+spec:
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - {appProtocol: tcp, name: grpc, port: 7101, targetPort: grpc}
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals,
+    statefulset.kubernetes.io/pod-name: annals-transactor-2}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

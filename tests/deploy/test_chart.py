@@ -219,6 +219,16 @@ def test_members_found_themselves_on_volumes_of_their_own() -> None:
     assert service["clusterIP"] == "None" and service["publishNotReadyAddresses"]
 
 
+@pytest.mark.parametrize("replicas", [1, 5])
+def test_each_member_has_an_address_that_outlives_its_pod(replicas: int) -> None:
+    services = render({"transactor": {"replicas": replicas}}).of("Service")
+    stable = {item["metadata"]["name"]: item["spec"] for item in services if "-stable" in item["metadata"]["name"]}
+    assert sorted(stable) == [f"annals-transactor-{ordinal}-stable" for ordinal in range(replicas)]
+    for name, spec in stable.items():
+        assert spec["selector"]["statefulset.kubernetes.io/pod-name"] == name.removesuffix("-stable")
+        assert "clusterIP" not in spec and spec["publishNotReadyAddresses"]
+
+
 def test_an_installation_needs_no_job() -> None:
     objects = render()
     assert objects.of("Job") == objects.hooks("pre-upgrade").of("Job")

@@ -13,7 +13,7 @@ from pathlib import Path
 from containers import container
 from launcher import command, wait_for
 from pods import DEADLINE, Cluster, Pod, fetch, needs_pods
-from shop import STALE, transact
+from shop import transact
 
 pytestmark = needs_pods
 
@@ -68,7 +68,6 @@ class Load:
     def __init__(self, pool: ThreadPoolExecutor, pods: list[Pod]) -> None:
         self.over = threading.Event()
         self.seconds: list[float] = []
-        self.stale = 0
         self.clients: list[Future[None]] = [pool.submit(self.run, pod, at) for at, pod in enumerate(pods)]
 
     def run(self, pod: Pod, own: int) -> None:
@@ -78,11 +77,7 @@ class Load:
             began = time.monotonic()
             transact(pod, "rows", f"[{{:row/client {own} :row/number {written}}}]")
             between = time.monotonic()
-            # The rows of a stale read are a prefix.
-            while (said := pod.execute(*query)).startswith(STALE):
-                self.stale += 1
-                assert (seen := numbers(said.partition("\n")[2])) == list(range(1, written + 1))[: len(seen)], said
-                assert time.monotonic() < between + DEADLINE, said
+            said = pod.execute(*query)
             self.seconds += [between - began, time.monotonic() - between]
             assert numbers(said) == list(range(1, written + 1)), said
 
@@ -170,5 +165,4 @@ def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path
                 load.over.set()
         for each in load.clients:
             each.result()
-        print(f"{len(load.seconds)} calls, {load.stale} with a warning")
-        assert load.stale <= len(load.seconds) // 20, "warnings are the exception"
+        print(f"{len(load.seconds)} calls")

@@ -64,7 +64,9 @@ def test_services_lead_to_named_ports_in_both_families(distribution: str, versio
     for name, spec in services.items():
         pod = template(objects, name.split("-")[1])
         assert spec["ipFamilyPolicy"] == "PreferDualStack"
-        assert spec["selector"].items() <= pod["metadata"]["labels"].items()
+        # A StatefulSet adds this label to its pods.
+        own_name = {"statefulset.kubernetes.io/pod-name": name.removesuffix("-stable")}
+        assert spec["selector"].items() <= (pod["metadata"]["labels"] | own_name).items()
         for port in spec["ports"]:
             # An Azure load balancer takes `http` and `https` as the protocol of its health probe.
             assert port["appProtocol"] in (("http", "https") if name in headless else ("tcp",))

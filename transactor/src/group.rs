@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 mod collector_state;
+mod confirmation;
 mod hot_lists;
 pub(crate) mod index_jobs;
 pub(crate) mod member_calls;

@@ -4,6 +4,7 @@
 //! owns the member's data directory (log, snapshot and identity), the connections to other members, and its runtime. If
 //! the log cannot be written or a command cannot be applied, the whole member stops.
 
+mod attestation;
 mod codec;
 mod divergence;
 mod elections;

@@ -21,9 +21,7 @@ use annals_server::server::LocalTransactions;
 use annals_server::with_local_feed;
 use annals_server::{Caller, Handle, Routes};
 use annals_transactions::catalog::incarnation_of;
-use annals_transport::LocalFeed;
 use annals_transport::TlsIdentity;
-use annals_transport::auth::CLUSTER_VERSION;
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
@@ -36,7 +34,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
 use crate::engine::Engine;
-use crate::feed::subscribe;
 use crate::group::GroupMember;
 use crate::intake::MAX_REQUEST_BYTES;
 use crate::raft::RaftServer;
@@ -85,11 +82,7 @@ pub(crate) fn local_transactions<E: Engine>(
     let (group, draining) = (group.clone(), server.readiness().draining());
     let transactions =
         LocalTransactions::new(server, transact::Service::new(group.clone(), draining.clone()), identity)?;
-    let feed: LocalFeed = Arc::new(move |requests| match draining.is_cancelled() {
-        true => Box::pin(std::future::ready(Err(subscribe::shutting_down()))),
-        false => Box::pin(subscribe::start(group.clone(), draining.clone(), CLUSTER_VERSION, requests)),
-    });
-    Ok(with_local_feed(transactions, feed))
+    Ok(with_local_feed(transactions, Arc::new(feed::Service::new(group, draining))))
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

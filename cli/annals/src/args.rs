@@ -70,6 +70,9 @@ pub struct Arguments {
     #[cfg(feature = "dev")]
     #[arg(long, global = true, value_name = "LOCATION")]
     pub store: Vec<String>,
+    /// How recent the data that a command reads must be
+    #[arg(long, global = true, value_enum, value_name = "LEVEL", default_value = "linearizable")]
+    pub read_level: ReadLevel,
     /// The log format
     #[arg(long, global = true, value_enum, default_value = "text")]
     pub log_format: LogFormat,
@@ -280,6 +283,14 @@ pub enum Command {
         /// The output directory, which is created if necessary
         directory: PathBuf,
     },
+}
+
+#[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
+pub enum ReadLevel {
+    /// Every acknowledged transaction; this needs a majority of the transactors
+    Linearizable,
+    /// What the peer server has, which may be stale
+    Session,
 }
 
 #[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]

@@ -61,15 +61,11 @@ use annals_transport::runtime::need_threads;
 use annals_wire::v1;
 use tokio::runtime::Builder;
 
-use crate::args::{Arguments, Command, LogFormat, PageArguments, ViewArguments};
+use crate::args::{Arguments, Command, LogFormat, PageArguments, ReadLevel, ViewArguments};
 use crate::output::note;
 
 /// How long to wait for the transactors before falling back to the peer servers. It is longer than an election.
 const TRANSACTOR_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read waits for the latest t. Every read is delayed by this much while the transactors are unavailable.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same without a cluster. It includes opening the store, which the read would have to wait for anyway.
-const STORE_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of a command.
 pub type Outcome = Result<ExitCode, Failure>;
@@ -103,7 +99,9 @@ fn internal(error: std::io::Error) -> Error {
 async fn dispatch(arguments: Arguments) -> Outcome {
     let embedded = store_client(&arguments).await?;
     let (profile, target) = (arguments.profile.as_deref(), target_options(&arguments));
-    let connect = |profile| embedded.clone().map_or_else(|| connect(profile), Ok);
+    let level = level_of(&arguments);
+    let connect =
+        |profile| embedded.clone().map_or_else(|| connect(profile), Ok).map(|it| it.with_read_level(level));
     match arguments.command {
         #[cfg(feature = "dev")]
         Command::Dev(command) => dev::run(command).await,
@@ -177,6 +175,13 @@ async fn store_client(arguments: &Arguments) -> Result<Option<Client>, Error> {
     return embedded::client(arguments).await;
     #[cfg(not(feature = "dev"))]
     Ok(None)
+}
+
+fn level_of(arguments: &Arguments) -> annals_client::ReadLevel {
+    match arguments.read_level {
+        ReadLevel::Linearizable => annals_client::ReadLevel::Linearizable,
+        ReadLevel::Session => annals_client::ReadLevel::Session,
+    }
 }
 
 /// The options that select the same cluster or store in a suggested command.
@@ -265,31 +270,12 @@ fn connect(profile: Option<&Path>) -> Result<Client, Error> {
         .telling(|error| note(format_args!("waiting: {}", error.message()))))
 }
 
-/// Fetches the latest t of `database` from the transactors, so that this process sees the writes of earlier commands on
-/// any peer server. If that fails, the read proceeds with a warning that gives the cause.
-async fn catch_up(client: &Client, database: &str) {
-    let timeout = if client.is_standalone() { STORE_CATCH_UP_TIMEOUT } else { CATCH_UP_TIMEOUT };
-    // The read itself reports any other error.
-    if let Err(error) = client.sync(database, None, timeout).await
-        && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
-        && error.code() != Code::AccessStale
-    {
-        note(format_args!("the result may be stale: {}", error.message()));
-    }
-}
-
 /// Builds the read options from the arguments of a command.
-async fn read(
-    client: &Client,
-    database: &str,
-    view: &ViewArguments,
-    page: Option<&PageArguments>,
-) -> Result<Read, Failure> {
+fn read(view: &ViewArguments, page: Option<&PageArguments>) -> Result<Read, Failure> {
     let mut with = With::new();
     for file in &view.with {
         with = annals_operations::forms::Input::open(file)?.texts()?.into_iter().fold(with, With::and);
     }
-    catch_up(client, database).await;
     Ok(Read {
         with,
         filters: view.filter.clone(),

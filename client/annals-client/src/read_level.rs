@@ -16,10 +16,10 @@ use crate::{Code, Error, Result};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadLevel {
-    /// Everything that this client has written or read.
-    #[default]
+    /// Everything that this client has written or read. It needs no transactor, and can miss the commits of others.
     Session,
-    /// Every transaction that was acknowledged before the read. This costs a round trip to the leader.
+    /// Every transaction that was acknowledged before the read. It needs a majority of the transactors.
+    #[default]
     Linearizable,
     /// Every transaction that was acknowledged at least this long before the read.
     MaxStaleness(Duration),
@@ -71,7 +71,7 @@ impl Client {
     pub(crate) fn level_for(&self, database: &str) -> (Option<Level>, Bytes) {
         let seen = self.shared.basis.of(database);
         let level = match (self.level, self.required.as_deref(), &seen) {
-            (ReadLevel::Session, None, _) => seen.as_ref().map(|seen| Level::AtLeastT(seen.t)),
+            (ReadLevel::Session, None, _) => Some(Level::AtLeastT(seen.as_ref().map_or(0, |seen| seen.t))),
             (ReadLevel::Session, Some(required), Some(seen)) if seen.incarnation == required.incarnation => {
                 Some(Level::AtLeastT(seen.t.max(required.t)))
             }

@@ -32,6 +32,7 @@ use annals_transport::context::RequestContext;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error::RECONNECT;
 use annals_wire::v1;
+use annals_wire::v1::read_level::Level;
 use futures_util::{Stream, StreamExt};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -202,8 +203,11 @@ async fn serve(
     let (mut inputs, caller) = (pin!(inputs), watch::Sender::new(caller));
     let (open, first) = requests::first(&mut inputs, &caller).await?;
     let (mut wanted, opener) = (open.database.clone().unwrap_or_default(), caller.borrow().clone());
-    let is_at_least = |it: &mut v1::ReadLevel| matches!(it.level, Some(v1::read_level::Level::AtLeastT(_)));
-    wanted.read_level.take_if(|level| open.seen.is_some() && is_at_least(level));
+    let level = wanted.read_level.as_mut().and_then(|it| it.level.as_mut());
+    let is_linearizable = !open.for_replica && matches!(level, None | Some(Level::Linearizable(_)));
+    if let (Some(Level::AtLeastT(t)), Some(_)) = (level, &open.seen) {
+        *t = 0;
+    }
     let (database, lens) = Box::pin(Lens::open(api, &opener, &wanted)).await?;
     if let Some(seen) = &open.seen {
         Box::pin(history::check(api, &database, seen)).await?;
@@ -212,13 +216,14 @@ async fn serve(
     let (commands, received) = mpsc::channel(1);
     // Resent transactions must be known before the first update chooses its basis.
     requests::accept(first, &writes, &commands).await?;
+    let linearizable = is_linearizable.then(|| (&**api, database.clone()));
     let hub = api.live.hubs.of(api, database);
     let outbox = Outbox::new(out, open.row_format);
     let session = Session::new(api, caller.subscribe(), (hub.clone(), lens), &writes, outbox, &open)?;
     tokio::select! {
         error = hub.failed() => Err(error),
         () = api.live.moves.notified() => Err(moved()),
-        ended = requests::read(inputs, &caller, &writes, &commands) => ended,
+        ended = requests::read(inputs, &caller, linearizable, &writes, &commands) => ended,
         ended = writes.forward(api, caller.subscribe()) => ended,
         ended = session.run(received) => ended,
     }

@@ -85,7 +85,7 @@ impl HealthMonitor {
         loop {
             let group = changes.borrow_and_update().clone();
             let stall = self.store.stall().filter(|stall| stall.duration >= STALL_TIMEOUT);
-            let cut_off = "no transactor is reachable: reads may be stale, and writes fail";
+            let cut_off = "no transactor is reachable: writes and linearizable reads fail";
             let is_cut_off = self.api.forward.is_cut_off();
             let problems = [
                 group.trouble,

@@ -131,7 +131,7 @@ async fn a_basis_of_another_history_is_not_reached() {
     let (databases, timeout) = (databases(), Duration::from_secs(60));
     let is_reached = async |t, lineage: &[u8], earlier| {
         let (incarnation, lineage) = (incarnation_to_wire(Incarnation(1)), lineage.to_vec().into());
-        let basis = v1::SyncResponse { incarnation, t, lineage };
+        let basis = v1::FeedPosition { incarnation, t, lineage };
         databases.at_basis("shop", &basis, earlier, timeout).await.unwrap().is_some()
     };
     let own = Lineage::default().0;

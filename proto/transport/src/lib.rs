@@ -31,7 +31,7 @@ pub use auth::identity::{Identity, Role};
 pub use client::balancing::{BALANCED_HEADER, SERVER_COUNT_HEADER, SERVER_HEADER, fnv1a};
 pub use client::connect::reaches_another_host;
 pub use client::connect::{ConnectOptions, connect};
-pub use client::local_feed::{FeedItems, FeedRequests, LocalFeed};
+pub use client::local_feed::{FeedItems, FeedRequests, FeedSource, LocalFeed};
 pub use client::padding::Padding;
 pub use client::segments::SegmentSource;
 pub use client::segments::{abandon_fetches_if, has_reached_majority};

@@ -3,7 +3,7 @@
 //!
 //! Modules: [`error`] (errors as gRPC statuses), [`error_location`] (the position of an error in a request),
 //! [`maybe_applied`] and `outcome` (retried requests), [`sizes`] (response size limits), [`footprint`] (the memory of parsed
-//! requests), [`lag`] (replication lag), [`value`] (EDN as protobuf values),
+//! requests), [`lag`] (replication lag), [`confirmation`] (quorums for reads), [`value`] (EDN as protobuf values),
 //! `encode` (faster encoding of nested values), [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
 //! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
 //! datoms). The thin client builds without it. The default feature `grpc` adds the services and everything else that
@@ -11,6 +11,7 @@
 //!
 //! This crate is internal to Annals: its items can change in any release.
 
+pub mod confirmation;
 #[cfg(feature = "db")]
 pub mod db;
 mod encode;

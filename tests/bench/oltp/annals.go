@@ -24,6 +24,9 @@ type annalsSession struct {
 func openAnnals(s schema) system {
 	client := must(annals.Connect(ctx))
 	db := client.Database(s.name)
+	if *relaxed {
+		db = db.WithReadLevel(annals.ReadSession)
+	}
 	if *noDatoms {
 		db = db.WithoutDatoms()
 	}

@@ -24,6 +24,7 @@ var (
 	sustain  = flag.Duration("sustained", 3*time.Minute, "the time of a run of mixed transactions with 16 clients")
 	runs     = flag.Int("runs", 1, "the number of runs of each system, of which the median and the range are shown")
 	noDatoms = flag.Bool("without-datoms", false, "omit the datoms from the reports of Annals")
+	relaxed  = flag.Bool("session", false, "read from Annals at the level session, instead of the default")
 	history  = flag.Bool("keep-history", false, "keep the history of all attributes, also those of the queue")
 	profile  = flag.String("cpuprofile", "", "write a CPU profile of this program to the `file`")
 

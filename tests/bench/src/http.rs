@@ -52,9 +52,9 @@ fn bearer() -> Result<Bearer> {
     Ok(Bearer::new(&format!("{KEY}:{SECRET}"))?)
 }
 
-/// A native query. `min_t` selects the read level that gRPC has by default: the peer server's latest basis.
+/// A native query. Like those over gRPC, it is linearizable.
 fn native(query: &str, inputs: &[usize], limit: Option<usize>) -> Result<Request<Vec<u8>>> {
-    let body = json!({"query": query, "inputs": inputs, "limit": limit, "min_t": 0});
+    let body = json!({"query": query, "inputs": inputs, "limit": limit});
     let request = Request::post(format!("/v1/databases/{DATABASE}/query"))
         .header(AUTHORIZATION, format!("Bearer {KEY}:{SECRET}"))
         .header(CONTENT_TYPE, "application/json");

@@ -7,6 +7,7 @@
 
 mod calls;
 mod cases;
+mod confirmations;
 mod data;
 mod generate;
 mod group;
@@ -164,6 +165,8 @@ enum Suite {
     Group,
     /// transactions that read and then write, compared with PostgreSQL's SERIALIZABLE
     Serializable,
+    /// the cost of linearizable reads on a cluster, compared with the level `session`
+    Confirmations,
 }
 
 fn main() -> Result<()> {
@@ -214,6 +217,7 @@ fn run(run: &Run) -> Result<()> {
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
+            Suite::Confirmations => confirmations::confirmations(&mut report)?,
             Suite::Serializable => serializable::serializable(&mut report, run.opponents)?,
         }
         if let Some(opponents) = &opponents {

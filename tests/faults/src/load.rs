@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use annals_client::{Client, Code, Edn, Error, Read, Results, TxId};
+use annals_client::{Client, Code, Edn, Error, Read, ReadLevel, Results, TxId};
 use annals_edn::Node;
 use annals_wire::v1;
 use anyhow::{Context, Result, bail, ensure};
@@ -256,9 +256,7 @@ async fn write(client: &Client, database: &str, id: u64, changes: &[Change]) -> 
 }
 
 async fn read(client: &Client, database: &str, keys: &[Key], strict: bool) -> Result<Answer, Error> {
-    if strict {
-        client.sync(database, None, TIMEOUT).await?;
-    }
+    let client = client.with_read_level(if strict { ReadLevel::default() } else { ReadLevel::Session });
     let attribute = keys[0].family.attribute();
     let query =
         format!("[:find ?key ?e ?v ?tx :in $ [?key ...] :where [?e :cell/key ?key] [?e {attribute} ?v ?tx]]");

@@ -193,7 +193,9 @@ impl RaftNetworkV2<Types> for GrpcLink {
                 let (sent, envelope) = (Arc::clone(&sent), self.envelope());
                 let traces_sent = Arc::clone(&self.traces_sent);
                 let history = Arc::clone(&self.health.comparisons.history);
+                let attestation = Arc::clone(&self.health.attestation);
                 stream::iter([first]).chain(input).map(move |request| {
+                    attestation.announce(request.leader_commit.as_ref());
                     sent.fetch_add(1, Ordering::Relaxed);
                     // The follower can compare only what it has, which is at most the entries before these.
                     let applied =

@@ -13,6 +13,7 @@ use annals_wire::v1;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::attestation::Attestation;
 use super::divergence::Comparisons;
 use super::status::RaftStatus;
 use super::types::NodeId;
@@ -39,6 +40,8 @@ pub(crate) struct HealthBoard {
     pub(crate) received_bytes: AtomicU64,
     /// Signals that a connection with the leader has closed.
     pub(crate) leader_disconnected: Notify,
+    /// What confirms linearizable reads.
+    pub(crate) attestation: Arc<Attestation>,
     pub(super) comparisons: Comparisons,
     reports: Mutex<BTreeMap<NodeId, MemberReport>>,
     unanswered_probes: Mutex<BTreeMap<NodeId, Instant>>,
@@ -77,6 +80,7 @@ impl HealthBoard {
             is_impaired: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
             leader_disconnected: Notify::new(),
+            attestation: Arc::default(),
             comparisons: Comparisons::default(),
             reports: Mutex::default(),
             unanswered_probes: Mutex::default(),

@@ -238,6 +238,11 @@ impl RaftHandle {
         self.inner.published.leadership.subscribe()
     }
 
+    /// The current value of [`RaftHandle::leadership`].
+    pub(super) fn leading_term(&self) -> Option<u64> {
+        *self.inner.published.leadership.borrow()
+    }
+
     /// Watches the term, leader, role and members.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<RaftStatus> {

@@ -14,6 +14,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::{ConfigError, SnapshotPolicy};
 use tokio::task::JoinError;
 
+use super::attestation::AttestedLog;
 use super::grpc::{Channels, GrpcNetwork};
 use super::health_board::HealthBoard;
 use super::host::{RaftHandle, Threads, stopped};
@@ -214,6 +215,8 @@ impl RaftHandle {
         let adapter = Adapter::new(machine, snapshots, retry.clone());
         let mut adapter = adapter.map_err(|error| unreadable(&config, "snapshot", &error))?;
         adapter.log = data_dir.as_ref().and_then(|data_dir| data_dir.log.clone());
+        adapter.attestation = Arc::clone(&health.attestation);
+        let log = AttestedLog { log, attestation: Arc::clone(&health.attestation) };
         let pause = Arc::clone(&adapter.pause);
         let started =
             threads.handle().spawn(async move { Raft::new(id, options, network, log, adapter).await });

@@ -16,6 +16,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
 use tokio::sync::RwLock;
 
+use super::attestation::Attestation;
 use super::codec;
 use super::identity::{storage, write_durably};
 use super::log_store::DiskLog;
@@ -76,6 +77,8 @@ pub(crate) struct Adapter {
     pub(super) pause: Arc<RwLock<()>>,
     /// The log to read commands from, if its entries arrive without them.
     pub(super) log: Option<DiskLog>,
+    /// Where the applied entries are reported.
+    pub(super) attestation: Arc<Attestation>,
 }
 
 impl Adapter {
@@ -87,8 +90,18 @@ impl Adapter {
         retry: StorageRetry,
     ) -> io::Result<Self> {
         let snapshots = Arc::new(SnapshotStore::open(location)?);
-        let (memberships, pause) = (Vec::new(), Arc::default());
-        Ok(Self { machine, last_applied: None, memberships, snapshots, retry, turn: 0, pause, log: None })
+        let (memberships, pause, attestation) = Default::default();
+        Ok(Self {
+            machine,
+            last_applied: None,
+            memberships,
+            snapshots,
+            retry,
+            turn: 0,
+            pause,
+            log: None,
+            attestation,
+        })
     }
 
     fn apply_one(&mut self, id: LogId, payload: Payload) -> io::Result<CommandResult> {
@@ -105,12 +118,14 @@ impl Adapter {
                 CommandResult::Done
             }
             EntryPayload::Membership(membership) => {
+                self.attestation.record_membership(&membership);
                 self.memberships.push(StoredMembership::new(Some(id), membership));
                 self.machine.skip(position);
                 CommandResult::Done
             }
         };
         self.last_applied = Some(id);
+        self.attestation.record_applied(Some(position));
         Ok(result)
     }
 
@@ -196,6 +211,8 @@ impl RaftStateMachine<Types> for Adapter {
         installed.map_err(|error| self.retry.record_fatal(error))?;
         self.last_applied = meta.last_log_id;
         self.memberships = vec![meta.last_membership.clone()];
+        self.attestation.record_applied(position);
+        self.attestation.record_membership(meta.last_membership.membership());
         self.snapshots.keep(&Snapshot { meta: meta.clone(), snapshot }, &self.retry).await
     }
 

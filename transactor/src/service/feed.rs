@@ -1,12 +1,15 @@
-//! `annals.v1.FeedService`, implemented by hand. Its responses were encoded when their transactions were applied, and
-//! the generated server would encode them again for every subscriber.
+//! `annals.v1.FeedService`. `Subscribe` is implemented by hand: its responses were encoded when their transactions were
+//! applied, and the generated server would encode them again for every subscriber.
 
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
-use annals_transport::auth::supported_version;
+use annals_transport::auth::{CLUSTER_VERSION, supported_version};
+use annals_transport::{FeedItems, FeedRequests, FeedSource};
 use annals_wire::feed::{FeedCodec, FeedItem};
-use annals_wire::v1;
+use annals_wire::v1::feed_service_server::{FeedService, FeedServiceServer};
+use annals_wire::{to_status, v1};
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio_util::sync::CancellationToken;
@@ -55,15 +58,44 @@ impl<E: Engine> tower::Service<http::Request<Body>> for Service<E> {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let this = self.clone();
+        if request.uri().path() != SUBSCRIBE {
+            return FeedServiceServer::new(this).call(request);
+        }
         Box::pin(async move {
-            if request.uri().path() != SUBSCRIBE {
-                return Ok(Status::unimplemented("FeedService has only the method Subscribe").into_http());
-            }
             Ok(Grpc::new(FeedCodec)
                 .max_decoding_message_size(REQUEST_BYTES)
                 .streaming(Subscribe(this), request)
                 .await)
         })
+    }
+}
+
+#[tonic::async_trait]
+impl<E: Engine> FeedService for Service<E> {
+    async fn confirm(
+        &self,
+        request: Request<Streaming<v1::ConfirmRequest>>,
+    ) -> Result<Response<BoxStream<'static, Result<v1::ConfirmResponse, Status>>>, Status> {
+        let Service { group, draining } = self.clone();
+        let responses = request.into_inner().then(move |request| {
+            let group = group.clone();
+            async move { group.attest(&request?.databases).await.map_err(|error| to_status(&error)) }
+        });
+        Ok(Response::new(responses.take_until(draining.cancelled_owned()).boxed()))
+    }
+}
+
+impl<E: Engine> FeedSource for Service<E> {
+    fn subscribe(&self, requests: FeedRequests) -> BoxFuture<'static, Result<FeedItems, Status>> {
+        let Service { group, draining } = self.clone();
+        match draining.is_cancelled() {
+            true => Box::pin(std::future::ready(Err(subscribe::shutting_down()))),
+            false => Box::pin(subscribe::start(group, draining, CLUSTER_VERSION, requests)),
+        }
+    }
+
+    fn latest_position(&self, database: &str) -> Option<v1::FeedPosition> {
+        self.group.latest_position(database)
     }
 }
 

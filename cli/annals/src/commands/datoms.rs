@@ -19,7 +19,7 @@ pub async fn run(client: &Client, arguments: &DatomsArguments) -> Outcome {
         IndexName::Avet => IndexKind::Avet,
         IndexName::Vaet => IndexKind::Vaet,
     };
-    let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
+    let read = read(&arguments.view, Some(&arguments.page))?;
     let components = &arguments.components;
     let mode = if arguments.seek { DatomsMode::Seek } else { DatomsMode::Datoms };
     let found = client.datoms(&arguments.database, index, mode, components, &read).await;

@@ -41,7 +41,7 @@ pub async fn run(client: &Client, target: &[(&str, String)], command: DbCommand)
             print(databases.iter().map(|database| format!("{}\n", database.name)).collect::<String>())?;
         }
         DbCommand::Stats { name, view, format } => {
-            let found = client.db_stats(&name, &read(client, &name, &view, None).await?).await?;
+            let found = client.db_stats(&name, &read(&view, None)?).await?;
             entity::print(&stats(&found), format)?;
         }
         DbCommand::Usage(arguments) => activity::usage::print(client, arguments).await?,

@@ -18,12 +18,11 @@ use annals_wire::v1::time_point::Point;
 use annals_wire::v1::{StreamOptions, TimePoint};
 
 use crate::args::{DiffArguments, HistoryFormat};
-use crate::commands::{Outcome, catch_up};
+use crate::commands::Outcome;
 use crate::output::history::{Change, print_changes};
 use crate::output::note;
 
 pub async fn run(client: &Client, arguments: &DiffArguments) -> Outcome {
-    catch_up(client, &arguments.database).await;
     let timeout_ms = arguments.timeout.map_or(0, |timeout| timeout.as_millis() as u32);
     let read = Read { options: StreamOptions { timeout_ms, ..StreamOptions::default() }, ..Read::default() };
     let reader = Reader { client, database: &arguments.database, read };

@@ -12,7 +12,7 @@ use crate::inputs;
 use crate::output::line;
 
 pub async fn run(client: &Client, arguments: &EntityArguments) -> Outcome {
-    let read = read(client, &arguments.database, &arguments.view, None).await?;
+    let read = read(&arguments.view, None)?;
     inputs::check_entity(&arguments.entity)?;
     let entities = [arguments.entity.clone()];
     let found = client.entity(&arguments.database, &entities, &arguments.keys, &read).await;

@@ -13,7 +13,7 @@ use crate::output::{line, print};
 
 pub async fn run(client: &Client, arguments: &ExplainArguments) -> Outcome {
     let request = &arguments.request;
-    let read = read(client, &request.database, &request.view, Some(&request.page)).await?;
+    let read = read(&request.view, Some(&request.page))?;
     let args = inputs_of(request)?;
     let explained = match arguments.watch {
         true => {

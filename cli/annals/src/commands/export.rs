@@ -3,7 +3,6 @@
 use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use annals_client::{Client, Edn, Read, With};
 use annals_edn::counted;
@@ -20,6 +19,7 @@ use annals_operations::export::write::Writer;
 use annals_operations::export::{format, history, schema};
 use annals_operations::failure::Failure;
 use annals_operations::formats::parquet;
+use annals_operations::history::log::latest_t;
 use annals_operations::policy::has_policy;
 use annals_operations::report::Progress;
 
@@ -29,8 +29,6 @@ use crate::interrupt::on_interrupt;
 use crate::output::escape::Escaping;
 use crate::output::note;
 
-/// How long to wait for the peer to catch up with the acknowledged transactions.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit of one pass over the log. Servers allow no more by default.
 const HISTORY_TIMEOUT_MS: u32 = 3_600_000;
 const POLICY_WARNING: &str =
@@ -49,7 +47,9 @@ struct Export<'a> {
 
 pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let format = format::choose(arguments)?.importable();
-    let t = client.sync(&arguments.database, None, CATCH_UP_TIMEOUT).await?;
+    let t = latest_t(&Reader { client, database: &arguments.database, read: Read::default() })
+        .await?
+        .cast_unsigned();
     let read = Read { with: With::new().at(t), ..Read::default() };
     let reader = Reader { client, database: &arguments.database, read };
     if arguments.history {

@@ -13,7 +13,7 @@ use crate::commands::{Outcome, datoms, read};
 use crate::output::stdout;
 
 pub async fn range(client: &Client, arguments: &IndexRangeArguments) -> Outcome {
-    let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
+    let read = read(&arguments.view, Some(&arguments.page))?;
     let components = [arguments.attribute.clone(), arguments.start.clone(), arguments.end.clone()];
     let found =
         client.datoms(&arguments.database, IndexKind::Avet, DatomsMode::Range, &components, &read).await;
@@ -21,7 +21,7 @@ pub async fn range(client: &Client, arguments: &IndexRangeArguments) -> Outcome 
 }
 
 pub async fn pull(client: &Client, arguments: &IndexPullArguments) -> Outcome {
-    let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
+    let read = read(&arguments.view, Some(&arguments.page))?;
     let walk = Walk {
         index: match arguments.index {
             WalkedIndex::Aevt => IndexKind::Aevt,

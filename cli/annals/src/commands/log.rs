@@ -23,7 +23,7 @@ pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
         return Err(error.hint("use the format ndjson, edn, csv or text").into());
     }
     let database = &arguments.database;
-    let reader = Reader { client, database, read: read(client, database, &arguments.view, None).await? };
+    let reader = Reader { client, database, read: read(&arguments.view, None)? };
     arguments.entity.as_deref().map(inputs::check_entity).transpose()?;
     let entity = match &arguments.entity {
         Some(entity) => Some(entity::identify(&reader, entity).await?),

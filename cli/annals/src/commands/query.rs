@@ -27,7 +27,7 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
         parquet::check_output(&std::io::stdout())?;
     }
     let args = inputs_of(request)?;
-    let mut read = read(client, &request.database, &request.view, Some(&request.page)).await?;
+    let mut read = read(&request.view, Some(&request.page))?;
     read.options.want_stats = arguments.stats;
     let in_query = |error| Failure::in_query(error, &request.query, &args);
     let mut results =
@@ -52,7 +52,7 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
 async fn watch(client: &Client, arguments: &QueryArguments, printer: ChangePrinter) -> Outcome {
     let request = &arguments.request;
     let args = inputs_of(request)?;
-    let read = read(client, &request.database, &request.view, None).await?;
+    let read = read(&request.view, None)?;
     let session = client.live(&request.database, watch::options(read, arguments.min_interval));
     let in_query = |error| Failure::in_query(error, &request.query, &args);
     match watch::run(session.subscribe(&request.query, &args), printer, in_query).await? {}

@@ -46,7 +46,7 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     }
     sender.finish().await?;
     if let Some(t) = sender.last {
-        // Wait for the peer, so that the next command sees these writes. They are committed even if this times out.
+        // Wait for the peer, so that its reads at every level see these writes. They are committed even if this times out.
         if let Err(error) = client.sync(&arguments.database, Some(t), CATCH_UP_TIMEOUT).await {
             note(format_args!("committed at t {t}, but queries may not see it yet: {}", error.message()));
         }

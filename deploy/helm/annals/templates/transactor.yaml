@@ -17,6 +17,22 @@ spec:
   ports:
     - {name: grpc, port: 7101, targetPort: grpc, appProtocol: https}
     - {name: health, port: 7080, targetPort: health, appProtocol: http}
+{{- range $ordinal := until (int $part.replicas) }}
+---
+# A server dials this address instead of the pod's, which DNS reports late after the pod has been replaced.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "annals.metadata" (merge (dict "name" (printf "transactor-%d-stable" $ordinal)) $me) | nindent 2 }}
+spec:
+  ipFamilyPolicy: PreferDualStack
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "annals.selector" $me | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ include "annals.fullname" $ }}-transactor-{{ $ordinal }}
+  ports:
+    - {name: grpc, port: 7101, targetPort: grpc, appProtocol: tcp}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,17 +1,22 @@
 //! Reads the messages of a client, and passes their parts to the session and to the forwarding of transactions.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_peer::Database;
 use annals_server::Caller;
 use annals_wire::v1;
 use futures_util::{Stream, StreamExt};
 use tokio::sync::{mpsc, watch};
 
 use super::LiveInput;
+use super::hub::reloaded;
 use super::writes::Writes;
 use crate::Result;
+use crate::api::Api;
+use crate::api::read::request::{Resolver, deadline};
 
 /// How long a client may take to send its first request, which can have thousands of subscriptions.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -37,16 +42,25 @@ pub(super) async fn first(
     Ok((open, first))
 }
 
-/// Reads the remaining requests. The stream continues after the last.
+/// Reads the remaining requests. The stream continues after the last. If it is `linearizable`, new subscriptions start
+/// at the latest state of that database.
 pub(super) async fn read(
     mut inputs: impl Stream<Item = Result<LiveInput>> + Unpin,
     caller: &watch::Sender<Caller>,
+    linearizable: Option<(&Api, Arc<Database>)>,
     writes: &Writes,
     commands: &mpsc::Sender<Command>,
 ) -> Result<Infallible> {
-    while let Some(request) = next(&mut inputs, caller).await? {
+    while let Some(mut request) = next(&mut inputs, caller).await? {
         if request.open.is_some() {
             return Err(invalid("only the first message of a live stream may have `open`"));
+        }
+        if let Some((api, database)) = linearizable.as_ref().filter(|_| !request.subscribe.is_empty()) {
+            let resolver = Resolver::for_caller(api, &caller.borrow(), deadline(0), None);
+            if !Arc::ptr_eq(&resolver.latest(&database.name).await?, database) {
+                return Err(reloaded(&database.name));
+            }
+            request.at_least_t = request.at_least_t.max(database.basis());
         }
         accept(request, writes, commands).await?;
         writes.room().await;

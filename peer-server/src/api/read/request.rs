@@ -1,6 +1,7 @@
 //! Resolves the options, database values and arguments of a read request.
 
 mod freshness;
+mod linearizable;
 mod transaction;
 
 use std::borrow::Cow;
@@ -145,6 +146,8 @@ pub struct Resolver<'a> {
     speculates: bool,
     /// Whether a filter or a policy applies to any value.
     has_predicates: bool,
+    /// The level of a database value that an argument gives as text.
+    argument_level: Option<v1::ReadLevel>,
     started: Instant,
     transaction: Option<Box<Transaction>>,
     /// The request field that is being resolved.
@@ -173,6 +176,7 @@ impl<'a> Resolver<'a> {
             first: String::new(),
             speculates: false,
             has_predicates: false,
+            argument_level: None,
             started: Instant::now(),
             transaction: None,
             within: "database".into(),
@@ -398,7 +402,7 @@ impl<'a> Resolver<'a> {
         if tag.as_str() != "annals/db" {
             return Ok(Argument::Form(form));
         }
-        let wanted = Box::new(database_value(map)?);
+        let wanted = Box::new(v1::DatabaseValue { read_level: self.argument_level, ..database_value(map)? });
         Ok(Argument::Database(Box::pin(self.database(Some(&wanted))).await?))
     }
 

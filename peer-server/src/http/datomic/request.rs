@@ -202,8 +202,8 @@ fn unsupported(name: &str) -> Error {
 }
 
 fn resolve(body: &Body) -> Result<Request> {
-    let name = fields::string(&body.map, "db-name")?.to_owned();
-    Ok(Request::Status(v1::DatabaseValue { name, ..v1::DatabaseValue::default() }))
+    let name = fields::string(&body.map, "db-name")?;
+    Ok(Request::Status(database::at_least(name, &Default::default(), 0)))
 }
 
 fn transact(body: &Body) -> Result<Request> {

@@ -12,5 +12,15 @@ use tonic::Status;
 pub type FeedRequests = BoxStream<'static, Result<v1::SubscribeRequest, Status>>;
 /// What it receives.
 pub type FeedItems = BoxStream<'static, Result<FeedItem, Status>>;
-/// Starts a subscription.
-pub type LocalFeed = Arc<dyn Fn(FeedRequests) -> BoxFuture<'static, Result<FeedItems, Status>> + Send + Sync>;
+
+/// What a transactor offers to a peer in its process.
+pub trait FeedSource: Send + Sync {
+    /// Starts a subscription.
+    fn subscribe(&self, requests: FeedRequests) -> BoxFuture<'static, Result<FeedItems, Status>>;
+
+    /// The latest committed position of a database, if this transactor is certain of it without waiting.
+    fn latest_position(&self, database: &str) -> Option<v1::FeedPosition>;
+}
+
+/// A transactor in this process.
+pub type LocalFeed = Arc<dyn FeedSource>;

@@ -4392,7 +4392,7 @@ pub mod time_point {
         InstantMs(i64),
     }
 }
-/// The required freshness of a read. If no level is set, the peer uses the latest basis that it has.
+/// The required freshness of a read. The default is `linearizable`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadLevel {
     #[prost(oneof = "read_level::Level", tags = "1, 2, 3, 4")]
@@ -4402,13 +4402,13 @@ pub struct ReadLevel {
 pub mod read_level {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Level {
-        /// Waits until the peer has reached this t.
+        /// Waits until the peer has reached this t. With 0, it reads whatever it has, which may be stale.
         #[prost(uint64, tag = "1")]
         AtLeastT(u64),
         /// Reads the database as it was at this t, including its schema.
         #[prost(uint64, tag = "2")]
         ExactlyT(u64),
-        /// Includes every transaction that was acknowledged before the call started.
+        /// Includes every transaction that was acknowledged before the call started. Needs a majority of the transactors.
         #[prost(message, tag = "3")]
         Linearizable(super::LinearizableRead),
         /// The maximum time since the peer last heard from the transactors, in milliseconds. The peer determines this from
@@ -5282,6 +5282,1193 @@ pub struct SourcePlace {
     #[prost(uint32, tag = "5")]
     pub column: u32,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftVote {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    #[prost(bool, tag = "3")]
+    pub committed: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftLogId {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftNode {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The host and port of the member.
+    #[prost(string, tag = "2")]
+    pub addr: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub instance_uuid: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftNodeSet {
+    #[prost(uint64, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// The members of a group. There is one set of voters, or two during a membership change.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RaftMembership {
+    #[prost(message, repeated, tag = "1")]
+    pub configs: ::prost::alloc::vec::Vec<RaftNodeSet>,
+    #[prost(message, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<RaftNode>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RaftStoredMembership {
+    #[prost(message, optional, tag = "1")]
+    pub log_id: ::core::option::Option<RaftLogId>,
+    #[prost(message, optional, tag = "2")]
+    pub membership: ::core::option::Option<RaftMembership>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftBlank {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RaftEntry {
+    #[prost(message, optional, tag = "1")]
+    pub log_id: ::core::option::Option<RaftLogId>,
+    #[prost(oneof = "raft_entry::Payload", tags = "2, 3, 4")]
+    pub payload: ::core::option::Option<raft_entry::Payload>,
+}
+/// Nested message and enum types in `RaftEntry`.
+pub mod raft_entry {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Payload {
+        #[prost(message, tag = "2")]
+        Blank(super::RaftBlank),
+        /// An encoded command.
+        #[prost(bytes, tag = "3")]
+        Normal(::prost::bytes::Bytes),
+        #[prost(message, tag = "4")]
+        Membership(super::RaftMembership),
+    }
+}
+/// Identifies the sender and the receiver of a request. The receiver rejects requests that are not addressed to it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftEnvelope {
+    /// In a relocated cluster, it is followed by `@` and the id of the relocation, which the original members reject.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub from_node_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub to_node_id: u64,
+    #[prost(sint64, tag = "4")]
+    pub wall_ms: i64,
+    /// The random id of the sender's group, which distinguishes clusters with the same name. Empty if the sender has no
+    /// group, or if its group predates these ids.
+    #[prost(string, tag = "5")]
+    pub group: ::prost::alloc::string::String,
+    /// An entry that the sender has applied. The receiver rejects the request if it has applied another at that index.
+    #[prost(message, optional, tag = "6")]
+    pub applied: ::core::option::Option<AppliedEntry>,
+}
+/// Identifies the history of a member up to an applied log entry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppliedEntry {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The first index from which the entries up to this one have the same term and epoch.
+    #[prost(uint64, tag = "2")]
+    pub span_start: u64,
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    /// The random id of the writer's epoch. 0 if unknown, and 1 before the first epoch of the term.
+    #[prost(fixed64, tag = "4")]
+    pub epoch_id: u64,
+    /// A checksum of the catalog, of each database's lineage and of the access rules. Unset if the entry is not recent.
+    #[prost(fixed64, optional, tag = "5")]
+    pub state_checksum: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendEntriesRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+    #[prost(message, optional, tag = "2")]
+    pub vote: ::core::option::Option<RaftVote>,
+    #[prost(message, optional, tag = "3")]
+    pub prev_log_id: ::core::option::Option<RaftLogId>,
+    #[prost(message, repeated, tag = "4")]
+    pub entries: ::prost::alloc::vec::Vec<RaftEntry>,
+    #[prost(message, optional, tag = "5")]
+    pub leader_commit: ::core::option::Option<RaftLogId>,
+    /// The trace contexts of sampled transactions in these or later entries. They are not part of the log.
+    #[prost(message, repeated, tag = "6")]
+    pub traced: ::prost::alloc::vec::Vec<TracedTransaction>,
+}
+/// The trace context of one transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TracedTransaction {
+    /// The hash chain up to and including the transaction (16 bytes).
+    #[prost(bytes = "bytes", tag = "1")]
+    pub lineage: ::prost::bytes::Bytes,
+    /// A W3C trace context.
+    #[prost(string, tag = "2")]
+    pub traceparent: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendEntriesResponse {
+    #[prost(oneof = "append_entries_response::Result", tags = "1, 2, 3")]
+    pub result: ::core::option::Option<append_entries_response::Result>,
+}
+/// Nested message and enum types in `AppendEntriesResponse`.
+pub mod append_entries_response {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Result {
+        #[prost(message, tag = "1")]
+        Success(super::AppendSuccess),
+        /// The log id that does not match.
+        #[prost(message, tag = "2")]
+        Conflict(super::RaftLogId),
+        #[prost(message, tag = "3")]
+        HigherVote(super::RaftVote),
+    }
+}
+/// Indicates that the entries were accepted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendSuccess {
+    /// The last matching log id. Unset if no entry matches yet.
+    #[prost(message, optional, tag = "1")]
+    pub matching: ::core::option::Option<RaftLogId>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VoteRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+    #[prost(message, optional, tag = "2")]
+    pub vote: ::core::option::Option<RaftVote>,
+    #[prost(message, optional, tag = "3")]
+    pub last_log_id: ::core::option::Option<RaftLogId>,
+    #[prost(bool, tag = "4")]
+    pub leadership_transfer: bool,
+    /// If true, only checks whether the vote would be granted, without changing any state.
+    #[prost(bool, tag = "5")]
+    pub pre_vote: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VoteResponse {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<RaftVote>,
+    #[prost(bool, tag = "2")]
+    pub vote_granted: bool,
+    #[prost(message, optional, tag = "3")]
+    pub last_log_id: ::core::option::Option<RaftLogId>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InstallSnapshotRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+    #[prost(message, optional, tag = "2")]
+    pub vote: ::core::option::Option<RaftVote>,
+    #[prost(message, optional, tag = "3")]
+    pub last_log_id: ::core::option::Option<RaftLogId>,
+    #[prost(message, optional, tag = "4")]
+    pub last_membership: ::core::option::Option<RaftStoredMembership>,
+    /// The snapshot. It contains only scalars and root hashes, so its size is in the kilobytes.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InstallSnapshotResponse {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<RaftVote>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOverRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+    #[prost(message, optional, tag = "2")]
+    pub from_leader: ::core::option::Option<RaftVote>,
+    #[prost(uint64, tag = "3")]
+    pub to_node_id: u64,
+    #[prost(message, optional, tag = "4")]
+    pub last_log_id: ::core::option::Option<RaftLogId>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOverResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadIndexRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadIndexResponse {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(message, optional, tag = "2")]
+    pub read_log_id: ::core::option::Option<RaftLogId>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GreetRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+    /// The id of the caller's latest log entry.
+    #[prost(message, optional, tag = "2")]
+    pub last_log_id: ::core::option::Option<RaftLogId>,
+    /// The time since the caller last responded to a leader, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub silent_ms: u64,
+    /// True if the caller has a new data directory and has not been admitted to a group.
+    #[prost(bool, tag = "4")]
+    pub outside: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GreetResponse {
+    /// The Raft node id of the responding member.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// True if the responding member has a new data directory and has not been admitted to a group.
+    #[prost(bool, tag = "3")]
+    pub outside: bool,
+    /// True if the responding member bootstraps a group when all members are new.
+    #[prost(bool, tag = "4")]
+    pub founds: bool,
+    /// The membership status of the caller.
+    #[prost(enumeration = "MemberStanding", tag = "5")]
+    pub caller: i32,
+    /// The address of the member that the caller was identified as.
+    #[prost(string, tag = "6")]
+    pub addr: ::prost::alloc::string::String,
+    /// The responding member's wall-clock time in milliseconds, or 0 if not reported.
+    #[prost(int64, tag = "7")]
+    pub wall_ms: i64,
+    /// The latest cluster version that the responding member supports. 0 means 1.
+    #[prost(uint32, tag = "8")]
+    pub supported_version: u32,
+    /// Unset by releases up to 0.1.0.
+    #[prost(message, optional, tag = "9")]
+    pub health: ::core::option::Option<MemberHealth>,
+    /// The last entry that the responding member has applied. Unset by releases up to 0.2.0.
+    #[prost(message, optional, tag = "10")]
+    pub applied: ::core::option::Option<AppliedEntry>,
+    /// How the caller's applied entry compares with the history of the responding member.
+    #[prost(enumeration = "HistoryComparison", tag = "11")]
+    pub comparison: i32,
+}
+/// The progress of a member, as it observes it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberHealth {
+    /// The syncs of its log. Unset while they are slow.
+    #[prost(message, optional, tag = "1")]
+    pub disk: ::core::option::Option<ResourceHealth>,
+    /// The checks of its segment store. Unset while they are slow or fail.
+    #[prost(message, optional, tag = "2")]
+    pub store: ::core::option::Option<ResourceHealth>,
+    /// True if the member has found that others would lead better.
+    #[prost(bool, tag = "3")]
+    pub impaired: bool,
+    /// The latest term that it knows.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// The Raft node id of the leader in that term, or 0 if unknown.
+    #[prost(uint64, tag = "5")]
+    pub leader_id: u64,
+    /// The bytes of large append requests that it has received since it started, including incomplete requests.
+    #[prost(uint64, tag = "6")]
+    pub received_bytes: u64,
+}
+/// Evidence that a resource works.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResourceHealth {
+    /// The time since the start of the latest operation that succeeded quickly, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub confirmed_ms: u64,
+    /// The time since an operation last was slow or failed, in milliseconds. Unset if none has.
+    #[prost(uint64, optional, tag = "2")]
+    pub recovered_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdmitRequest {
+    /// The sender and the intended receiver.
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<RaftEnvelope>,
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdmitResponse {}
+/// The result of comparing the histories of two members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum HistoryComparison {
+    /// No difference was found, but their states could not be compared.
+    Unspecified = 0,
+    Equal = 1,
+    Diverged = 2,
+}
+impl HistoryComparison {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "HISTORY_COMPARISON_UNSPECIFIED",
+            Self::Equal => "HISTORY_COMPARISON_EQUAL",
+            Self::Diverged => "HISTORY_COMPARISON_DIVERGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HISTORY_COMPARISON_UNSPECIFIED" => Some(Self::Unspecified),
+            "HISTORY_COMPARISON_EQUAL" => Some(Self::Equal),
+            "HISTORY_COMPARISON_DIVERGED" => Some(Self::Diverged),
+            _ => None,
+        }
+    }
+}
+/// The membership status of the caller, as determined by the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MemberStanding {
+    /// The responding member is not the leader, or cannot determine the status.
+    Unspecified = 0,
+    /// The caller is a member.
+    Member = 1,
+    /// A member with the caller's node id exists, but the caller does not have its data.
+    Emptied = 2,
+    /// No member has the caller's node id.
+    Stranger = 3,
+    /// The caller was removed from the group.
+    Removed = 4,
+    /// Another process is participating as this member.
+    Elsewhere = 5,
+    /// The caller is missing log entries that this member previously acknowledged.
+    Outdated = 6,
+}
+impl MemberStanding {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MEMBER_STANDING_UNSPECIFIED",
+            Self::Member => "MEMBER_STANDING_MEMBER",
+            Self::Emptied => "MEMBER_STANDING_EMPTIED",
+            Self::Stranger => "MEMBER_STANDING_STRANGER",
+            Self::Removed => "MEMBER_STANDING_REMOVED",
+            Self::Elsewhere => "MEMBER_STANDING_ELSEWHERE",
+            Self::Outdated => "MEMBER_STANDING_OUTDATED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MEMBER_STANDING_UNSPECIFIED" => Some(Self::Unspecified),
+            "MEMBER_STANDING_MEMBER" => Some(Self::Member),
+            "MEMBER_STANDING_EMPTIED" => Some(Self::Emptied),
+            "MEMBER_STANDING_STRANGER" => Some(Self::Stranger),
+            "MEMBER_STANDING_REMOVED" => Some(Self::Removed),
+            "MEMBER_STANDING_ELSEWHERE" => Some(Self::Elsewhere),
+            "MEMBER_STANDING_OUTDATED" => Some(Self::Outdated),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+#[cfg(feature = "grpc")]
+pub mod raft_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The Raft protocol, and the admission of members to a group.
+    #[derive(Debug, Clone)]
+    pub struct RaftServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> RaftServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RaftServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RaftServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Replicates log entries. Each request gets one response, in order. A request that cannot be decoded ends the stream.
+        pub async fn append_entries(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::AppendEntriesRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AppendEntriesResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/AppendEntries",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "AppendEntries"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Requests a vote or a pre-vote.
+        pub async fn vote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/Vote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "Vote"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a snapshot of the state machine to a member.
+        pub async fn install_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InstallSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::InstallSnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/InstallSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "InstallSnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Transfers leadership. The leader sends this to the voter that should succeed it.
+        pub async fn hand_over(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HandOverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HandOverResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/HandOver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "HandOver"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Confirms leadership for a linearizable read, and returns the commit index that a follower must apply first.
+        pub async fn read_index(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/ReadIndex",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "ReadIndex"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
+        /// the group, and then regularly to compare its health with that of the others.
+        pub async fn greet(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GreetRequest>,
+        ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/Greet",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "Greet"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Admits a member with a new data directory to a group. From then on, that member responds to Raft requests.
+        pub async fn admit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdmitRequest>,
+        ) -> std::result::Result<tonic::Response<super::AdmitResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.RaftService/Admit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.RaftService", "Admit"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+#[cfg(feature = "grpc")]
+pub mod raft_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RaftServiceServer.
+    #[async_trait]
+    pub trait RaftService: std::marker::Send + std::marker::Sync + 'static {
+        /// Replicates log entries. Each request gets one response, in order. A request that cannot be decoded ends the stream.
+        async fn append_entries(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::AppendEntriesRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::AppendEntriesResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Requests a vote or a pre-vote.
+        async fn vote(
+            &self,
+            request: tonic::Request<super::VoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Sends a snapshot of the state machine to a member.
+        async fn install_snapshot(
+            &self,
+            request: tonic::Request<super::InstallSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::InstallSnapshotResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Transfers leadership. The leader sends this to the voter that should succeed it.
+        async fn hand_over(
+            &self,
+            request: tonic::Request<super::HandOverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HandOverResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Confirms leadership for a linearizable read, and returns the commit index that a follower must apply first.
+        async fn read_index(
+            &self,
+            request: tonic::Request<super::ReadIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
+        /// the group, and then regularly to compare its health with that of the others.
+        async fn greet(
+            &self,
+            request: tonic::Request<super::GreetRequest>,
+        ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Admits a member with a new data directory to a group. From then on, that member responds to Raft requests.
+        async fn admit(
+            &self,
+            request: tonic::Request<super::AdmitRequest>,
+        ) -> std::result::Result<tonic::Response<super::AdmitResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+    }
+    /// The Raft protocol, and the admission of members to a group.
+    #[derive(Debug)]
+    pub struct RaftServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RaftServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftServiceServer<T>
+    where
+        T: RaftService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/annals.v1.RaftService/AppendEntries" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendEntriesSvc<T: RaftService>(pub Arc<T>);
+                    impl<
+                        T: RaftService,
+                    > tonic::server::StreamingService<super::AppendEntriesRequest>
+                    for AppendEntriesSvc<T> {
+                        type Response = super::AppendEntriesResponse;
+                        type ResponseStream = BoxStream<super::AppendEntriesResponse>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::AppendEntriesRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::append_entries(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendEntriesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.RaftService/Vote" => {
+                    #[allow(non_camel_case_types)]
+                    struct VoteSvc<T: RaftService>(pub Arc<T>);
+                    impl<T: RaftService> tonic::server::UnaryService<super::VoteRequest>
+                    for VoteSvc<T> {
+                        type Response = super::VoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::vote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.RaftService/InstallSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct InstallSnapshotSvc<T: RaftService>(pub Arc<T>);
+                    impl<
+                        T: RaftService,
+                    > tonic::server::UnaryService<super::InstallSnapshotRequest>
+                    for InstallSnapshotSvc<T> {
+                        type Response = super::InstallSnapshotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InstallSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::install_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InstallSnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.RaftService/HandOver" => {
+                    #[allow(non_camel_case_types)]
+                    struct HandOverSvc<T: RaftService>(pub Arc<T>);
+                    impl<
+                        T: RaftService,
+                    > tonic::server::UnaryService<super::HandOverRequest>
+                    for HandOverSvc<T> {
+                        type Response = super::HandOverResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HandOverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::hand_over(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HandOverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.RaftService/ReadIndex" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadIndexSvc<T: RaftService>(pub Arc<T>);
+                    impl<
+                        T: RaftService,
+                    > tonic::server::UnaryService<super::ReadIndexRequest>
+                    for ReadIndexSvc<T> {
+                        type Response = super::ReadIndexResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadIndexRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::read_index(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadIndexSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.RaftService/Greet" => {
+                    #[allow(non_camel_case_types)]
+                    struct GreetSvc<T: RaftService>(pub Arc<T>);
+                    impl<T: RaftService> tonic::server::UnaryService<super::GreetRequest>
+                    for GreetSvc<T> {
+                        type Response = super::GreetResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GreetRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::greet(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GreetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.RaftService/Admit" => {
+                    #[allow(non_camel_case_types)]
+                    struct AdmitSvc<T: RaftService>(pub Arc<T>);
+                    impl<T: RaftService> tonic::server::UnaryService<super::AdmitRequest>
+                    for AdmitSvc<T> {
+                        type Response = super::AdmitResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AdmitRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RaftService>::admit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdmitSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RaftServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "annals.v1.RaftService";
+    impl<T> tonic::server::NamedService for RaftServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmRequest {
+    /// The names of the databases that reads are waiting for.
+    #[prost(string, repeated, tag = "1")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfirmResponse {
+    /// Identifies the Raft group. A relocated copy of a cluster has another one.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The Raft id of this member.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// This member has neither voted nor accepted an entry in a later term.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    /// Only from the leader of `term`: its voters. There are two sets during a change of membership.
+    #[prost(message, repeated, tag = "4")]
+    pub voters: ::prost::alloc::vec::Vec<RaftNodeSet>,
+    /// Only from the leader of `term`: the position of each of `databases`, which is empty if it does not exist.
+    #[prost(message, repeated, tag = "5")]
+    pub positions: ::prost::alloc::vec::Vec<FeedPosition>,
+}
 /// A position in the history of one database.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeedPosition {
@@ -5633,6 +6820,33 @@ pub mod feed_service_client {
                 .insert(GrpcMethod::new("annals.v1.FeedService", "Subscribe"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Responds to each request in order, without contacting another member. The positions of a leader include everything
+        /// that was committed before the requests were sent, if a majority of each of its voter sets reports its `group` and
+        /// its `term`. See docs/design/confirmations.md.
+        pub async fn confirm(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ConfirmRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ConfirmResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.FeedService/Confirm",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.FeedService", "Confirm"));
+            self.inner.streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5657,6 +6871,18 @@ pub mod feed_service_server {
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
         ) -> std::result::Result<
             tonic::Response<BoxStream<super::SubscribeResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Responds to each request in order, without contacting another member. The positions of a leader include everything
+        /// that was committed before the requests were sent, if a majority of each of its voter sets reports its `group` and
+        /// its `term`. See docs/design/confirmations.md.
+        async fn confirm(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ConfirmRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::ConfirmResponse>>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -5772,6 +6998,54 @@ pub mod feed_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SubscribeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.FeedService/Confirm" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfirmSvc<T: FeedService>(pub Arc<T>);
+                    impl<
+                        T: FeedService,
+                    > tonic::server::StreamingService<super::ConfirmRequest>
+                    for ConfirmSvc<T> {
+                        type Response = super::ConfirmResponse;
+                        type ResponseStream = BoxStream<super::ConfirmResponse>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConfirmRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FeedService>::confirm(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfirmSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -8593,1169 +9867,6 @@ pub mod multiplex_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "annals.v1.MultiplexService";
     impl<T> tonic::server::NamedService for MultiplexServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaftVote {
-    #[prost(uint64, tag = "1")]
-    pub term: u64,
-    #[prost(uint64, tag = "2")]
-    pub node_id: u64,
-    #[prost(bool, tag = "3")]
-    pub committed: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaftLogId {
-    #[prost(uint64, tag = "1")]
-    pub term: u64,
-    #[prost(uint64, tag = "2")]
-    pub index: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaftNode {
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-    /// The host and port of the member.
-    #[prost(string, tag = "2")]
-    pub addr: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(bytes = "bytes", tag = "4")]
-    pub instance_uuid: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaftNodeSet {
-    #[prost(uint64, repeated, tag = "1")]
-    pub node_ids: ::prost::alloc::vec::Vec<u64>,
-}
-/// The members of a group. There is one set of voters, or two during a membership change.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RaftMembership {
-    #[prost(message, repeated, tag = "1")]
-    pub configs: ::prost::alloc::vec::Vec<RaftNodeSet>,
-    #[prost(message, repeated, tag = "2")]
-    pub nodes: ::prost::alloc::vec::Vec<RaftNode>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RaftStoredMembership {
-    #[prost(message, optional, tag = "1")]
-    pub log_id: ::core::option::Option<RaftLogId>,
-    #[prost(message, optional, tag = "2")]
-    pub membership: ::core::option::Option<RaftMembership>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaftBlank {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RaftEntry {
-    #[prost(message, optional, tag = "1")]
-    pub log_id: ::core::option::Option<RaftLogId>,
-    #[prost(oneof = "raft_entry::Payload", tags = "2, 3, 4")]
-    pub payload: ::core::option::Option<raft_entry::Payload>,
-}
-/// Nested message and enum types in `RaftEntry`.
-pub mod raft_entry {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Payload {
-        #[prost(message, tag = "2")]
-        Blank(super::RaftBlank),
-        /// An encoded command.
-        #[prost(bytes, tag = "3")]
-        Normal(::prost::bytes::Bytes),
-        #[prost(message, tag = "4")]
-        Membership(super::RaftMembership),
-    }
-}
-/// Identifies the sender and the receiver of a request. The receiver rejects requests that are not addressed to it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaftEnvelope {
-    /// In a relocated cluster, it is followed by `@` and the id of the relocation, which the original members reject.
-    #[prost(string, tag = "1")]
-    pub cluster_id: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "2")]
-    pub from_node_id: u64,
-    #[prost(uint64, tag = "3")]
-    pub to_node_id: u64,
-    #[prost(sint64, tag = "4")]
-    pub wall_ms: i64,
-    /// The random id of the sender's group, which distinguishes clusters with the same name. Empty if the sender has no
-    /// group, or if its group predates these ids.
-    #[prost(string, tag = "5")]
-    pub group: ::prost::alloc::string::String,
-    /// An entry that the sender has applied. The receiver rejects the request if it has applied another at that index.
-    #[prost(message, optional, tag = "6")]
-    pub applied: ::core::option::Option<AppliedEntry>,
-}
-/// Identifies the history of a member up to an applied log entry.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AppliedEntry {
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-    /// The first index from which the entries up to this one have the same term and epoch.
-    #[prost(uint64, tag = "2")]
-    pub span_start: u64,
-    #[prost(uint64, tag = "3")]
-    pub term: u64,
-    /// The random id of the writer's epoch. 0 if unknown, and 1 before the first epoch of the term.
-    #[prost(fixed64, tag = "4")]
-    pub epoch_id: u64,
-    /// A checksum of the catalog, of each database's lineage and of the access rules. Unset if the entry is not recent.
-    #[prost(fixed64, optional, tag = "5")]
-    pub state_checksum: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AppendEntriesRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-    #[prost(message, optional, tag = "2")]
-    pub vote: ::core::option::Option<RaftVote>,
-    #[prost(message, optional, tag = "3")]
-    pub prev_log_id: ::core::option::Option<RaftLogId>,
-    #[prost(message, repeated, tag = "4")]
-    pub entries: ::prost::alloc::vec::Vec<RaftEntry>,
-    #[prost(message, optional, tag = "5")]
-    pub leader_commit: ::core::option::Option<RaftLogId>,
-    /// The trace contexts of sampled transactions in these or later entries. They are not part of the log.
-    #[prost(message, repeated, tag = "6")]
-    pub traced: ::prost::alloc::vec::Vec<TracedTransaction>,
-}
-/// The trace context of one transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TracedTransaction {
-    /// The hash chain up to and including the transaction (16 bytes).
-    #[prost(bytes = "bytes", tag = "1")]
-    pub lineage: ::prost::bytes::Bytes,
-    /// A W3C trace context.
-    #[prost(string, tag = "2")]
-    pub traceparent: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AppendEntriesResponse {
-    #[prost(oneof = "append_entries_response::Result", tags = "1, 2, 3")]
-    pub result: ::core::option::Option<append_entries_response::Result>,
-}
-/// Nested message and enum types in `AppendEntriesResponse`.
-pub mod append_entries_response {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Result {
-        #[prost(message, tag = "1")]
-        Success(super::AppendSuccess),
-        /// The log id that does not match.
-        #[prost(message, tag = "2")]
-        Conflict(super::RaftLogId),
-        #[prost(message, tag = "3")]
-        HigherVote(super::RaftVote),
-    }
-}
-/// Indicates that the entries were accepted.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AppendSuccess {
-    /// The last matching log id. Unset if no entry matches yet.
-    #[prost(message, optional, tag = "1")]
-    pub matching: ::core::option::Option<RaftLogId>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoteRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-    #[prost(message, optional, tag = "2")]
-    pub vote: ::core::option::Option<RaftVote>,
-    #[prost(message, optional, tag = "3")]
-    pub last_log_id: ::core::option::Option<RaftLogId>,
-    #[prost(bool, tag = "4")]
-    pub leadership_transfer: bool,
-    /// If true, only checks whether the vote would be granted, without changing any state.
-    #[prost(bool, tag = "5")]
-    pub pre_vote: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoteResponse {
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<RaftVote>,
-    #[prost(bool, tag = "2")]
-    pub vote_granted: bool,
-    #[prost(message, optional, tag = "3")]
-    pub last_log_id: ::core::option::Option<RaftLogId>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct InstallSnapshotRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-    #[prost(message, optional, tag = "2")]
-    pub vote: ::core::option::Option<RaftVote>,
-    #[prost(message, optional, tag = "3")]
-    pub last_log_id: ::core::option::Option<RaftLogId>,
-    #[prost(message, optional, tag = "4")]
-    pub last_membership: ::core::option::Option<RaftStoredMembership>,
-    /// The snapshot. It contains only scalars and root hashes, so its size is in the kilobytes.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub data: ::prost::bytes::Bytes,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InstallSnapshotResponse {
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<RaftVote>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HandOverRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-    #[prost(message, optional, tag = "2")]
-    pub from_leader: ::core::option::Option<RaftVote>,
-    #[prost(uint64, tag = "3")]
-    pub to_node_id: u64,
-    #[prost(message, optional, tag = "4")]
-    pub last_log_id: ::core::option::Option<RaftLogId>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HandOverResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadIndexRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadIndexResponse {
-    #[prost(uint64, tag = "1")]
-    pub term: u64,
-    #[prost(message, optional, tag = "2")]
-    pub read_log_id: ::core::option::Option<RaftLogId>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GreetRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-    /// The id of the caller's latest log entry.
-    #[prost(message, optional, tag = "2")]
-    pub last_log_id: ::core::option::Option<RaftLogId>,
-    /// The time since the caller last responded to a leader, in milliseconds.
-    #[prost(uint64, tag = "3")]
-    pub silent_ms: u64,
-    /// True if the caller has a new data directory and has not been admitted to a group.
-    #[prost(bool, tag = "4")]
-    pub outside: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GreetResponse {
-    /// The Raft node id of the responding member.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-    #[prost(string, tag = "2")]
-    pub group: ::prost::alloc::string::String,
-    /// True if the responding member has a new data directory and has not been admitted to a group.
-    #[prost(bool, tag = "3")]
-    pub outside: bool,
-    /// True if the responding member bootstraps a group when all members are new.
-    #[prost(bool, tag = "4")]
-    pub founds: bool,
-    /// The membership status of the caller.
-    #[prost(enumeration = "MemberStanding", tag = "5")]
-    pub caller: i32,
-    /// The address of the member that the caller was identified as.
-    #[prost(string, tag = "6")]
-    pub addr: ::prost::alloc::string::String,
-    /// The responding member's wall-clock time in milliseconds, or 0 if not reported.
-    #[prost(int64, tag = "7")]
-    pub wall_ms: i64,
-    /// The latest cluster version that the responding member supports. 0 means 1.
-    #[prost(uint32, tag = "8")]
-    pub supported_version: u32,
-    /// Unset by releases up to 0.1.0.
-    #[prost(message, optional, tag = "9")]
-    pub health: ::core::option::Option<MemberHealth>,
-    /// The last entry that the responding member has applied. Unset by releases up to 0.2.0.
-    #[prost(message, optional, tag = "10")]
-    pub applied: ::core::option::Option<AppliedEntry>,
-    /// How the caller's applied entry compares with the history of the responding member.
-    #[prost(enumeration = "HistoryComparison", tag = "11")]
-    pub comparison: i32,
-}
-/// The progress of a member, as it observes it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MemberHealth {
-    /// The syncs of its log. Unset while they are slow.
-    #[prost(message, optional, tag = "1")]
-    pub disk: ::core::option::Option<ResourceHealth>,
-    /// The checks of its segment store. Unset while they are slow or fail.
-    #[prost(message, optional, tag = "2")]
-    pub store: ::core::option::Option<ResourceHealth>,
-    /// True if the member has found that others would lead better.
-    #[prost(bool, tag = "3")]
-    pub impaired: bool,
-    /// The latest term that it knows.
-    #[prost(uint64, tag = "4")]
-    pub term: u64,
-    /// The Raft node id of the leader in that term, or 0 if unknown.
-    #[prost(uint64, tag = "5")]
-    pub leader_id: u64,
-    /// The bytes of large append requests that it has received since it started, including incomplete requests.
-    #[prost(uint64, tag = "6")]
-    pub received_bytes: u64,
-}
-/// Evidence that a resource works.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ResourceHealth {
-    /// The time since the start of the latest operation that succeeded quickly, in milliseconds.
-    #[prost(uint64, tag = "1")]
-    pub confirmed_ms: u64,
-    /// The time since an operation last was slow or failed, in milliseconds. Unset if none has.
-    #[prost(uint64, optional, tag = "2")]
-    pub recovered_ms: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AdmitRequest {
-    /// The sender and the intended receiver.
-    #[prost(message, optional, tag = "1")]
-    pub envelope: ::core::option::Option<RaftEnvelope>,
-    #[prost(string, tag = "2")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AdmitResponse {}
-/// The result of comparing the histories of two members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum HistoryComparison {
-    /// No difference was found, but their states could not be compared.
-    Unspecified = 0,
-    Equal = 1,
-    Diverged = 2,
-}
-impl HistoryComparison {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "HISTORY_COMPARISON_UNSPECIFIED",
-            Self::Equal => "HISTORY_COMPARISON_EQUAL",
-            Self::Diverged => "HISTORY_COMPARISON_DIVERGED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "HISTORY_COMPARISON_UNSPECIFIED" => Some(Self::Unspecified),
-            "HISTORY_COMPARISON_EQUAL" => Some(Self::Equal),
-            "HISTORY_COMPARISON_DIVERGED" => Some(Self::Diverged),
-            _ => None,
-        }
-    }
-}
-/// The membership status of the caller, as determined by the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum MemberStanding {
-    /// The responding member is not the leader, or cannot determine the status.
-    Unspecified = 0,
-    /// The caller is a member.
-    Member = 1,
-    /// A member with the caller's node id exists, but the caller does not have its data.
-    Emptied = 2,
-    /// No member has the caller's node id.
-    Stranger = 3,
-    /// The caller was removed from the group.
-    Removed = 4,
-    /// Another process is participating as this member.
-    Elsewhere = 5,
-    /// The caller is missing log entries that this member previously acknowledged.
-    Outdated = 6,
-}
-impl MemberStanding {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "MEMBER_STANDING_UNSPECIFIED",
-            Self::Member => "MEMBER_STANDING_MEMBER",
-            Self::Emptied => "MEMBER_STANDING_EMPTIED",
-            Self::Stranger => "MEMBER_STANDING_STRANGER",
-            Self::Removed => "MEMBER_STANDING_REMOVED",
-            Self::Elsewhere => "MEMBER_STANDING_ELSEWHERE",
-            Self::Outdated => "MEMBER_STANDING_OUTDATED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "MEMBER_STANDING_UNSPECIFIED" => Some(Self::Unspecified),
-            "MEMBER_STANDING_MEMBER" => Some(Self::Member),
-            "MEMBER_STANDING_EMPTIED" => Some(Self::Emptied),
-            "MEMBER_STANDING_STRANGER" => Some(Self::Stranger),
-            "MEMBER_STANDING_REMOVED" => Some(Self::Removed),
-            "MEMBER_STANDING_ELSEWHERE" => Some(Self::Elsewhere),
-            "MEMBER_STANDING_OUTDATED" => Some(Self::Outdated),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-#[cfg(feature = "grpc")]
-pub mod raft_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// The Raft protocol, and the admission of members to a group.
-    #[derive(Debug, Clone)]
-    pub struct RaftServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> RaftServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RaftServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RaftServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Replicates log entries. Each request gets one response, in order. A request that cannot be decoded ends the stream.
-        pub async fn append_entries(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::AppendEntriesRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::AppendEntriesResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/AppendEntries",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "AppendEntries"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Requests a vote or a pre-vote.
-        pub async fn vote(
-            &mut self,
-            request: impl tonic::IntoRequest<super::VoteRequest>,
-        ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/Vote",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "Vote"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Sends a snapshot of the state machine to a member.
-        pub async fn install_snapshot(
-            &mut self,
-            request: impl tonic::IntoRequest<super::InstallSnapshotRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::InstallSnapshotResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/InstallSnapshot",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "InstallSnapshot"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Transfers leadership. The leader sends this to the voter that should succeed it.
-        pub async fn hand_over(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HandOverRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HandOverResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/HandOver",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "HandOver"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Confirms leadership for a linearizable read, and returns the commit index that a follower must apply first.
-        pub async fn read_index(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReadIndexRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadIndexResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/ReadIndex",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "ReadIndex"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
-        /// the group, and then regularly to compare its health with that of the others.
-        pub async fn greet(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GreetRequest>,
-        ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/Greet",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "Greet"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Admits a member with a new data directory to a group. From then on, that member responds to Raft requests.
-        pub async fn admit(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AdmitRequest>,
-        ) -> std::result::Result<tonic::Response<super::AdmitResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/annals.v1.RaftService/Admit",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("annals.v1.RaftService", "Admit"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-#[cfg(feature = "grpc")]
-pub mod raft_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RaftServiceServer.
-    #[async_trait]
-    pub trait RaftService: std::marker::Send + std::marker::Sync + 'static {
-        /// Replicates log entries. Each request gets one response, in order. A request that cannot be decoded ends the stream.
-        async fn append_entries(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::AppendEntriesRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::AppendEntriesResponse>>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-        /// Requests a vote or a pre-vote.
-        async fn vote(
-            &self,
-            request: tonic::Request<super::VoteRequest>,
-        ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-        /// Sends a snapshot of the state machine to a member.
-        async fn install_snapshot(
-            &self,
-            request: tonic::Request<super::InstallSnapshotRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::InstallSnapshotResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-        /// Transfers leadership. The leader sends this to the voter that should succeed it.
-        async fn hand_over(
-            &self,
-            request: tonic::Request<super::HandOverRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HandOverResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-        /// Confirms leadership for a linearizable read, and returns the commit index that a follower must apply first.
-        async fn read_index(
-            &self,
-            request: tonic::Request<super::ReadIndexRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadIndexResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-        /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
-        /// the group, and then regularly to compare its health with that of the others.
-        async fn greet(
-            &self,
-            request: tonic::Request<super::GreetRequest>,
-        ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-        /// Admits a member with a new data directory to a group. From then on, that member responds to Raft requests.
-        async fn admit(
-            &self,
-            request: tonic::Request<super::AdmitRequest>,
-        ) -> std::result::Result<tonic::Response<super::AdmitResponse>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
-        }
-    }
-    /// The Raft protocol, and the admission of members to a group.
-    #[derive(Debug)]
-    pub struct RaftServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RaftServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftServiceServer<T>
-    where
-        T: RaftService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/annals.v1.RaftService/AppendEntries" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendEntriesSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::StreamingService<super::AppendEntriesRequest>
-                    for AppendEntriesSvc<T> {
-                        type Response = super::AppendEntriesResponse;
-                        type ResponseStream = BoxStream<super::AppendEntriesResponse>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::AppendEntriesRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::append_entries(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendEntriesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.RaftService/Vote" => {
-                    #[allow(non_camel_case_types)]
-                    struct VoteSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::VoteRequest>
-                    for VoteSvc<T> {
-                        type Response = super::VoteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::VoteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::vote(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = VoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.RaftService/InstallSnapshot" => {
-                    #[allow(non_camel_case_types)]
-                    struct InstallSnapshotSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::UnaryService<super::InstallSnapshotRequest>
-                    for InstallSnapshotSvc<T> {
-                        type Response = super::InstallSnapshotResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InstallSnapshotRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::install_snapshot(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InstallSnapshotSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.RaftService/HandOver" => {
-                    #[allow(non_camel_case_types)]
-                    struct HandOverSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::UnaryService<super::HandOverRequest>
-                    for HandOverSvc<T> {
-                        type Response = super::HandOverResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HandOverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::hand_over(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HandOverSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.RaftService/ReadIndex" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadIndexSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::UnaryService<super::ReadIndexRequest>
-                    for ReadIndexSvc<T> {
-                        type Response = super::ReadIndexResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadIndexRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::read_index(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadIndexSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.RaftService/Greet" => {
-                    #[allow(non_camel_case_types)]
-                    struct GreetSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::GreetRequest>
-                    for GreetSvc<T> {
-                        type Response = super::GreetResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GreetRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::greet(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GreetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/annals.v1.RaftService/Admit" => {
-                    #[allow(non_camel_case_types)]
-                    struct AdmitSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::AdmitRequest>
-                    for AdmitSvc<T> {
-                        type Response = super::AdmitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AdmitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::admit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AdmitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for RaftServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "annals.v1.RaftService";
-    impl<T> tonic::server::NamedService for RaftServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

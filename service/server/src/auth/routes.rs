@@ -191,6 +191,7 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.SegmentService/RenewLeases", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.SegmentService/ShareHotSegments", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.FeedService/Subscribe", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.FeedService/Confirm", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.RaftService/AppendEntries", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.RaftService/Vote", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.RaftService/InstallSnapshot", Needs(Node), Cluster, Unbounded),

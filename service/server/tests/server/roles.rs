@@ -43,7 +43,7 @@ const LEAST: [(&str, &str); 5] = [
         "node",
         "RaftService/AppendEntries RaftService/Vote RaftService/InstallSnapshot RaftService/HandOver \
          RaftService/ReadIndex RaftService/Greet RaftService/Admit FeedService/Subscribe SegmentService/Hold \
-         SegmentService/BuildIndex SegmentService/RenewLeases SegmentService/ShareHotSegments",
+         SegmentService/BuildIndex SegmentService/RenewLeases SegmentService/ShareHotSegments FeedService/Confirm",
     ),
 ];
 

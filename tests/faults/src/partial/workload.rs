@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use annals_client::{Client, Code, Error, Read, TxId};
+use annals_client::{Client, Code, Error, Read, ReadLevel, TxId};
 use annals_wire::v1;
 use anyhow::{Context, Result, ensure};
 
@@ -127,12 +127,12 @@ async fn send(client: Client, request: Request) -> Result<()> {
             transact(&client, INBOX, &format!("[{{:row/text \"{}\"}}]", random_text(LARGE_BYTES))).await?;
         }
         Request::LinearizableRead => {
-            client.sync(INBOX, None, PATIENCE).await?;
             query(&client, INBOX, "[:find ?e :where [?e :db/ident :row/text]]", &[]).await?;
         }
         Request::ColdRead => {
             let text = "[:find ?text :in $ ?key :where [?e :row/key ?key] [?e :row/text ?text]]";
-            let rows = query(&client, ARCHIVE, text, &[key.to_string()]).await?;
+            let rows =
+                query(&client.with_read_level(ReadLevel::Session), ARCHIVE, text, &[key.to_string()]).await?;
             ensure!(rows == 1, "key {key} has {rows} rows");
         }
     }

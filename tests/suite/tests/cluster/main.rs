@@ -12,6 +12,7 @@ mod calendar;
 mod callers;
 mod causes;
 mod compatibility;
+mod confirmations;
 mod conformance;
 mod contract;
 mod copies;

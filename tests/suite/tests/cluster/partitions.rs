@@ -28,7 +28,7 @@ use crate::wire::channel;
 const FOREVER: Duration = Duration::from_secs(600);
 
 /// Relays the nth connection to `targets[n]`, or to the last one. Once `dropping` is set, all data is discarded.
-async fn relay(targets: Vec<String>, dropping: watch::Receiver<bool>) -> SocketAddr {
+pub(crate) async fn relay(targets: Vec<String>, dropping: watch::Receiver<bool>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     tokio::spawn(async move {

@@ -18,9 +18,11 @@ async fn count(client: &Client, timeout_ms: u32) -> Option<i64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_level_or_a_token_shows_the_writes_of_another_client() {
     let (folder, _) = load::serve(&["--peers", "2"]).await;
-    let (writer, reader) = (folder.client_of(0), folder.client_of(1));
-    let (linearizable, stale) =
-        (reader.with_read_level(ReadLevel::Linearizable), ReadLevel::MaxStaleness(Duration::from_secs(3600)));
+    let (writer, linearizable) = (folder.client_of(0), folder.client_of(1));
+    let (reader, stale) = (
+        linearizable.with_read_level(ReadLevel::Session),
+        ReadLevel::MaxStaleness(Duration::from_secs(3600)),
+    );
     for n in 1..=30 {
         writer.transact(DATABASE, "[{:item/n 1}]").await.expect("a commit");
         let with_token = reader.at_least(&writer.read_token(DATABASE)).expect("a token");

@@ -183,10 +183,7 @@ fn a_narrow_terminal_is_not_overrun_and_a_stopped_peer_server_is_named() {
     server.kill();
     terminal.run("\\timeout 1ms");
     let printed = terminal.run("\\d");
-    assert!(
-        printed.contains("stale: no peer server answered") && !printed.contains("transactor"),
-        "{printed}"
-    );
+    assert!(printed.contains("no peer server answered") && !printed.contains("transactor"), "{printed}");
 }
 
 /// The line editor enables bracketed paste when it starts to read, and disables it when the input is submitted.

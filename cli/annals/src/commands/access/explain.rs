@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 use super::listing::{claims, rights, time};
 use crate::args::{CheckArguments, StatusFormat};
-use crate::commands::catch_up;
 use crate::inputs::check_entity;
 use crate::output::line;
 
@@ -45,7 +44,6 @@ pub async fn check(client: &Client, arguments: CheckArguments) -> Result<(), Fai
     let CheckArguments { principal, database, claim, entity, transact, format } = arguments;
     entity.iter().try_for_each(|text| check_entity(text))?;
     let tx_data = transact.as_deref().map(transaction).transpose()?.unwrap_or_default();
-    catch_up(client, &database).await;
     let request = v1::CheckAccessRequest { principal, claims: claim, database, entities: entity, tx_data };
     let checked = client.check_access(&request).await.map_err(|error| locate(error, &request))?;
     match format {

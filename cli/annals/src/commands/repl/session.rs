@@ -14,7 +14,7 @@ use super::command::{Call, Command, ExplainMode, Setting, Source, help, parse};
 use super::display::Display;
 use super::schema::Schema;
 use super::statements::{Statement, Stop};
-use crate::commands::{catch_up, from_group_or_peers, watch};
+use crate::commands::{from_group_or_peers, watch};
 use crate::output::layout::{stdout_width, wrapped};
 use crate::output::{note, print};
 
@@ -98,7 +98,6 @@ impl Session {
 
     /// Fails unless `database` exists and can be read as of `as_of`.
     async fn check(&self, database: &str, as_of: Option<v1::TimePoint>) -> Result<(), Error> {
-        catch_up(&self.client, database).await;
         let read = self.read(v1::View { as_of, ..v1::View::default() });
         self.client.pull(database, "[:db/id]", &[":db/ident".to_owned()], &read).await.map(drop)
     }
@@ -126,7 +125,7 @@ impl Session {
     }
 
     async fn query(&self, call: &Call<'_>) -> Result<(), Stop> {
-        let (database, locate) = (self.latest().await?, |error| call.locate(error));
+        let (database, locate) = (self.selected()?, |error| call.locate(error));
         let (inputs, read) = (call.inputs(), self.read(self.view));
         let mut results =
             self.client.query(database, call.query.text, &inputs, &read).await.map_err(locate)?;
@@ -141,7 +140,7 @@ impl Session {
 
     async fn watch(&mut self, call: &Call<'_>, statement: &Statement) -> Result<Infallible, Stop> {
         let printer = self.display.changes()?;
-        let session = self.client.live(self.latest().await?, watch::options(self.read(self.view), None));
+        let session = self.client.live(self.selected()?, watch::options(self.read(self.view), None));
         let subscription = session.subscribe(call.query.text, &call.inputs());
         self.is_watching = true;
         let ended = watch::run(subscription, printer, |error| statement.failure(call.locate(error))).await;
@@ -150,7 +149,7 @@ impl Session {
     }
 
     async fn explain(&self, call: &Call<'_>, mode: ExplainMode) -> Result<(), Stop> {
-        let (database, read) = (self.latest().await?, self.read(self.view));
+        let (database, read) = (self.selected()?, self.read(self.view));
         let (query, inputs) = (call.query.text, call.inputs());
         let plan = match mode {
             ExplainMode::Watch => {
@@ -162,7 +161,7 @@ impl Session {
     }
 
     async fn pull(&self, pattern: Source<'_>, entity: Source<'_>) -> Result<(), Stop> {
-        let (database, read) = (self.latest().await?, self.read(self.view));
+        let (database, read) = (self.selected()?, self.read(self.view));
         let values = self.client.pull(database, pattern.text, &[entity.text.to_owned()], &read).await;
         let values = values.map_err(|error| match error.code() {
             Code::NotAnEntity | Code::NotAKeyword | Code::InvalidLookupRef | Code::LookupRefAttrNotUnique => {
@@ -200,7 +199,7 @@ impl Session {
     /// The schema as of the session's view. Under `since` or `history` it would be incomplete or ambiguous.
     async fn schema(&self) -> Result<Schema<'_>, Error> {
         let read = self.read(v1::View { as_of: self.view.as_of, ..v1::View::default() });
-        Ok(Schema { client: &self.client, database: self.latest().await?, read })
+        Ok(Schema { client: &self.client, database: self.selected()?, read })
     }
 
     async fn set(&mut self, setting: &Setting) -> Result<(), Error> {
@@ -220,13 +219,6 @@ impl Session {
             Setting::Timeout(timeout) => self.timeout = timeout,
         }
         Ok(())
-    }
-
-    /// The selected database, after catching up with what other clients have committed to it.
-    async fn latest(&self) -> Result<&str, Error> {
-        let database = self.selected()?;
-        catch_up(&self.client, database).await;
-        Ok(database)
     }
 
     fn selected(&self) -> Result<&str, Error> {

@@ -87,6 +87,7 @@ pub async fn ask(
     (plans, limits): (&Arc<Plans>, QueryLimits),
 ) -> Result<Ask> {
     let inputs = inputs(request)?;
+    resolver.inherit_level(request.database.as_ref());
     check_size("query", request.query.len())?;
     let field = if request.args.is_empty() { "inputs" } else { "args" };
     let texts = Texts::new("query", &request.query).and("argument", field, inputs.iter().map(text_of));

@@ -27,8 +27,9 @@ impl Resolver<'_> {
         if !self.is_pinned(wanted) {
             self.api.forward.check_not_replaceable()?;
         }
-        match level_of(wanted).filter(|_| self.fixed.is_none()) {
-            Some(Level::Linearizable(_)) => Box::pin(peer.synced(name, self.wait())).await,
+        match level_of(wanted) {
+            _ if self.fixed.is_some() => self.known(wanted).await,
+            None | Some(Level::Linearizable(_)) => self.latest(name).await,
             Some(Level::MaxStalenessMs(ms)) => {
                 Box::pin(peer.recent(name, Duration::from_millis((*ms).into()), self.wait())).await
             }

@@ -2,6 +2,10 @@
 //!
 //! Every connection starts a lookup, unless one is running. A lookup outlives the connection attempt that started it,
 //! so that a retry finds its result. The addresses are shared by the whole process.
+//!
+//! A Kubernetes pod has a new address when it is replaced, and the cluster's DNS can report the old one for 30 seconds.
+//! The name of a pod therefore resolves to the Service `POD-stable` if there is one, whose address never changes. The
+//! certificate is still verified for the name of the pod.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +23,8 @@ const REPORT_PERIOD: Duration = Duration::from_secs(60);
 const MAX_NAMES: usize = 1_024;
 
 /// The addresses that this process remembers.
-pub static NAMES: Names = Names::new(|host, port| Ok((host, port).to_socket_addrs()?.collect()));
+pub static NAMES: Names =
+    Names::new(|host, port| resolve_stably(host, |name| Ok((name, port).to_socket_addrs()?.collect())));
 
 type Outcome = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
@@ -117,5 +122,40 @@ impl Lookup {
     /// The sender is dropped when the lookup ends, and also if its runtime shuts down first.
     fn is_running(&self) -> bool {
         self.0.borrow().is_none() && self.0.has_changed().is_ok()
+    }
+}
+
+/// The addresses of the stable Service of `host`, or else its own.
+fn resolve_stably(
+    host: &str,
+    resolve: impl Fn(&str) -> io::Result<Vec<SocketAddr>>,
+) -> io::Result<Vec<SocketAddr>> {
+    let stable = match host.splitn(4, '.').collect::<Vec<_>>()[..] {
+        [pod, _, namespace, domain] if domain == "svc" || domain.starts_with("svc.") => {
+            resolve(&format!("{pod}-stable.{namespace}.{domain}")).ok()
+        }
+        _ => None,
+    };
+    stable.map_or_else(|| resolve(host), Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_is_reached_through_its_stable_service_if_it_has_one() {
+        let [stable, own] = [1, 2].map(|port| vec![SocketAddr::from(([127, 0, 0, 1], port))]);
+        let name_server = |name: &str| match name {
+            "db-0-stable.prod.svc.cluster.local" | "db-0-stable.prod.example" => Ok(stable.clone()),
+            _ if name.contains("-stable") => Err(io::Error::other("no such name")),
+            _ => Ok(own.clone()),
+        };
+        assert_eq!(resolve_stably("db-0.db.prod.svc.cluster.local", name_server).unwrap(), stable);
+        for host in
+            ["db-1.db.prod.svc.cluster.local", "db-0.prod.svc.cluster.local", "db-0.db.prod.example", "db-0"]
+        {
+            assert_eq!(resolve_stably(host, name_server).unwrap(), own, "{host}");
+        }
     }
 }

@@ -26,7 +26,10 @@ fn without_a_majority_an_admin_saves_the_log_and_is_audited() {
     bob.fails("log docs --timeout 1s", "ACCESS_STALE");
     folder.fails(&query, "ACCESS_STALE");
     assert!(folder.ok("status").contains("docs"));
-    assert_eq!((folder.ok("db list"), folder.ok("log docs")), ("docs\n".to_owned(), log));
+    assert_eq!(
+        (folder.ok("db list"), folder.ok("log docs --read-level session")),
+        ("docs\n".to_owned(), log)
+    );
     let is_recorded = |record: Value| record["operation"] == "Log" && record["stale_rules"] == true;
     wait_until("the read is audited", || {
         folder.read("audit.log").lines().filter_map(|line| serde_json::from_str(line).ok()).any(is_recorded)

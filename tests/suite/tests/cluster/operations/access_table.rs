@@ -164,6 +164,7 @@ async fn on_cluster(channel: &Channel, bearer: Option<&Bearer>) -> Vec<Outcome> 
         "SegmentService/RenewLeases" Everywhere(Node), RenewLeasesRequest {};
         "SegmentService/ShareHotSegments" Everywhere(Node), ShareHotSegmentsRequest {};
         "FeedService/Subscribe" Everywhere(Node), SubscribeRequest {};
+        "FeedService/Confirm" Everywhere(Node), ConfirmRequest {};
         "RaftService/AppendEntries" Everywhere(Node), AppendEntriesRequest {};
         "RaftService/Vote" Everywhere(Node), VoteRequest {};
         "RaftService/InstallSnapshot" Everywhere(Node), InstallSnapshotRequest {};
