@@ -14,7 +14,6 @@ use super::state::Shared;
 use super::update::Update;
 use crate::client::{ROW_FORMAT, Read, live_service, millis};
 use crate::connections::{Link, may_have_acted};
-use crate::read_level::ReadLevel;
 use crate::reconnect::{Reconnector, Responses, first_response, next_response};
 use crate::{Kind, Result};
 
@@ -71,10 +70,7 @@ fn first_request(shared: &Shared) -> v1::LiveRequest {
     let mut database = shared.client.value(&shared.database, &read);
     if !state.basis.incarnation.is_empty() {
         let t = seen_t(shared, &state.basis).max(state.basis.basis_t);
-        // A linearizable stream stays so, for the sake of later subscriptions.
-        if shared.client.level != ReadLevel::Linearizable {
-            database.read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
-        }
+        database.read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
         database.incarnation = state.basis.incarnation.clone();
         database.seen_incarnation.clear();
     }

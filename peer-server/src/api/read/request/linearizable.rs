@@ -34,13 +34,17 @@ impl Resolver<'_> {
     }
 }
 
-/// Names the way out if the transactors have not confirmed a read.
+/// Makes the failure of a confirmation retryable, and names the way out.
 fn explain(error: Error) -> Error {
-    if !matches!(error.code(), Code::Unreachable | Code::NotLeader | Code::Draining | Code::DeadlineExceeded)
-    {
-        return error;
-    }
-    let message = format!("a linearizable read needs a majority of the transactors: {}", error.message());
+    let missing = match error.code() {
+        Code::Unreachable | Code::NotLeader | Code::Draining | Code::DeadlineExceeded => {
+            "a majority of the transactors"
+        }
+        // Clients do not retry that code, because the t that they ask for may never exist. This one does.
+        Code::BasisNotReached => "the latest commit",
+        _ => return error,
+    };
+    let message = format!("a linearizable read needs {missing}: {}", error.message());
     Error::new(Code::Unreachable, message).hint(
         "to read possibly stale data, use the read level session: --read-level session in the command, \
          at_least_t in gRPC, or min_t over HTTP",
