@@ -60,7 +60,8 @@ pub(super) async fn read(
             if !Arc::ptr_eq(&resolver.latest(&database.name).await?, database) {
                 return Err(reloaded(&database.name));
             }
-            request.at_least_t = request.at_least_t.max(database.basis());
+            // A greater t that the client has seen is lost.
+            request.at_least_t = database.basis();
         }
         accept(request, writes, commands).await?;
         writes.room().await;

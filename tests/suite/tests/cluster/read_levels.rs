@@ -35,8 +35,7 @@ async fn a_level_or_a_token_shows_the_writes_of_another_client() {
     // The tokens of 0.3.0 have no mark. A t that does not exist is lost, so it requires only the current state.
     let token = writer.read_token(DATABASE);
     let (unmarked, _) = token.rsplit_once('.').expect("a mark");
-    let ahead =
-        reader.with_read_level(ReadLevel::Session).at_least(&format!("{unmarked}0")).expect("a token");
+    let ahead = reader.at_least(&format!("{unmarked}0")).expect("a token");
     assert_eq!(
         (count(&reader.at_least(unmarked).expect("a token"), 0).await, count(&ahead, 0).await),
         (Some(30), Some(30))
