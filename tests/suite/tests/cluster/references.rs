@@ -135,7 +135,9 @@ async fn an_error_advances_the_session_to_the_state_that_it_has_shown() {
                 Some(error)
             }
         };
-        assert_eq!(error.expect(way).detail("read_token"), Some(&*writer.read_token("notes")), "{way}");
-        assert_eq!(client.read_token("notes"), writer.read_token("notes"), "{way}");
+        let written = writer.read_token("notes");
+        let (without_mark, _) = written.rsplit_once('.').expect("a mark");
+        assert_eq!(error.expect(way).detail("read_token"), Some(without_mark), "{way}");
+        assert!(client.read_token("notes").split('.').take(2).eq(without_mark.split('.')), "{way}");
     }
 }

@@ -206,7 +206,8 @@ impl Transcript<'_> {
                 let mut report = response.into_inner().report.expect("a report");
                 // The first datom has the time of the transaction.
                 let datoms = rows_of(&report.datoms.take().expect("datoms")).split_off(1);
-                Response::new((v1::TransactionReport { instant_ms: 0, ..report }, datoms))
+                assert_eq!(report.mark, report.instant_ms.cast_unsigned() << 20, "a mark has only the time");
+                Response::new((v1::TransactionReport { instant_ms: 0, mark: 0, ..report }, datoms))
             }));
         }
     }
