@@ -12,7 +12,7 @@ from pathlib import Path
 
 from containers import container
 from launcher import command, wait_for
-from pods import DEADLINE, Cluster, Pod, fetch, needs_pods
+from pods import Cluster, Pod, fetch, needs_pods
 from shop import transact
 
 pytestmark = needs_pods
