@@ -99,9 +99,7 @@ fn internal(error: std::io::Error) -> Error {
 async fn dispatch(arguments: Arguments) -> Outcome {
     let embedded = store_client(&arguments).await?;
     let (profile, target) = (arguments.profile.as_deref(), target_options(&arguments));
-    let level = level_of(&arguments);
-    let connect =
-        |profile| embedded.clone().map_or_else(|| connect(profile), Ok).map(|it| it.with_read_level(level));
+    let connect = |profile| client_at(arguments.read_level, embedded.clone(), profile);
     match arguments.command {
         #[cfg(feature = "dev")]
         Command::Dev(command) => dev::run(command).await,
@@ -177,11 +175,13 @@ async fn store_client(arguments: &Arguments) -> Result<Option<Client>, Error> {
     Ok(None)
 }
 
-fn level_of(arguments: &Arguments) -> annals_client::ReadLevel {
-    match arguments.read_level {
+/// The client of a store if there is one, and otherwise that of the profile. It reads at `level`.
+fn client_at(level: ReadLevel, embedded: Option<Client>, profile: Option<&Path>) -> Result<Client, Error> {
+    let level = match level {
         ReadLevel::Linearizable => annals_client::ReadLevel::Linearizable,
         ReadLevel::Session => annals_client::ReadLevel::Session,
-    }
+    };
+    Ok(embedded.map_or_else(|| connect(profile), Ok)?.with_read_level(level))
 }
 
 /// The options that select the same cluster or store in a suggested command.

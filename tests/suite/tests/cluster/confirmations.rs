@@ -93,9 +93,13 @@ async fn peer_server(folder: &Folder, id: &str, transactors: Vec<String>) -> (Pe
 async fn reads_see_every_commit_across_transfers_restarts_and_failovers() {
     let (folder, client) = load::serve(&CLUSTER).await;
     let (mut rounds, mut restarted) = (Rounds::start(&folder), Vec::new());
-    for node in [1, 2, 3] {
+    for _ in 0..3 {
         rounds.complete(10).await;
-        eventually("the leadership moves", async || client.transfer_leader(node).await).await;
+        let transfer = async || {
+            let leader: u64 = load::leader(&client).await.id.parse().expect("a number");
+            client.transfer_leader(leader % 3 + 1).await
+        };
+        eventually("the leadership moves", transfer).await;
     }
     for stop in [Signal::TERM, Signal::KILL] {
         rounds.complete(10).await;

@@ -1,14 +1,18 @@
 //! The default read level, which includes every acknowledged transaction.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Database;
 use annals_wire::v1;
 use annals_wire::v1::read_level::Level;
 
-use super::{Resolver, level_of};
+use super::{BASIS_TIMEOUT, Resolver, level_of};
 use crate::Result;
+
+/// A read stops waiting this long before its deadline, so that its client learns the cause.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
 
 impl Resolver<'_> {
     /// Makes the databases in arguments, which cannot have a level, accept stale data if the `main` one does.
@@ -24,12 +28,14 @@ impl Resolver<'_> {
     /// The database once it includes every transaction that was acknowledged before the call.
     pub(crate) async fn latest(&self, name: &str) -> Result<Arc<Database>> {
         let peer = &self.api.peer;
-        match peer.synced_now(name) {
-            Some(database) => Ok(database),
-            None => Box::pin(peer.synced(name, self.wait())).await.map_err(|error| match peer.is_written() {
-                true => explain(error),
-                false => error,
-            }),
+        if let Some(database) = peer.synced_now(name) {
+            return Ok(database);
+        }
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        let timeout = (left - RESPONSE_MARGIN.min(left / 2)).min(BASIS_TIMEOUT);
+        match peer.is_written() {
+            true => Box::pin(peer.synced(name, timeout)).await.map_err(explain),
+            false => Box::pin(peer.synced(name, left)).await,
         }
     }
 }

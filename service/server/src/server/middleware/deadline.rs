@@ -34,14 +34,15 @@ pub struct Deadline(pub Instant);
 #[derive(Clone, Copy)]
 struct ClientDeadline(Instant);
 
-/// Unwraps a request. If the message's own timeout is 0, sets it to the time that remains until the caller's deadline.
+/// Unwraps a request. Limits the message's own timeout, which may be 0, to the time until the caller's deadline.
 pub fn timed<M>(request: tonic::Request<M>, limit_ms: impl FnOnce(&mut M) -> &mut u32) -> M {
     let requested = request.extensions().get::<ClientDeadline>().copied();
     let mut message = request.into_inner();
     let limit_ms = limit_ms(&mut message);
-    if let (0, Some(ClientDeadline(deadline))) = (*limit_ms, requested) {
+    if let Some(ClientDeadline(deadline)) = requested {
         let left = deadline.saturating_duration_since(Instant::now()).as_millis();
-        *limit_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+        let left = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+        *limit_ms = if *limit_ms == 0 { left } else { left.min(*limit_ms) };
     }
     message
 }
@@ -163,8 +164,11 @@ mod tests {
     }
 
     #[test]
-    fn the_callers_deadline_counts_where_the_message_names_none() {
-        for (named, requested, taken) in [(0, false, 0..=0), (7, true, 7..=7), (0, true, 50_000..=60_000)] {
+    fn the_callers_deadline_limits_the_timeout_of_the_message() {
+        let left = 50_000..=60_000;
+        for (named, requested, taken) in
+            [(0, false, 0..=0), (7, true, 7..=7), (0, true, left.clone()), (90_000, true, left)]
+        {
             let mut request = tonic::Request::new(named);
             if requested {
                 request.extensions_mut().insert(ClientDeadline(Instant::now() + Duration::from_secs(60)));
