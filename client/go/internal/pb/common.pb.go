@@ -149,6 +149,7 @@ type DatabaseValue struct {
 	Speculated      []*TransactionData     `protobuf:"bytes,8,rep,name=speculated,proto3" json:"speculated,omitempty"`
 	SeenIncarnation []byte                 `protobuf:"bytes,9,opt,name=seen_incarnation,json=seenIncarnation,proto3" json:"seen_incarnation,omitempty"`
 	Transaction     *TransactionState      `protobuf:"bytes,10,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	SeenMark        uint64                 `protobuf:"fixed64,11,opt,name=seen_mark,json=seenMark,proto3" json:"seen_mark,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -253,6 +254,73 @@ func (x *DatabaseValue) GetTransaction() *TransactionState {
 	return nil
 }
 
+func (x *DatabaseValue) GetSeenMark() uint64 {
+	if x != nil {
+		return x.SeenMark
+	}
+	return 0
+}
+
+type Position struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation   []byte                 `protobuf:"bytes,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	T             uint64                 `protobuf:"varint,2,opt,name=t,proto3" json:"t,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,3,opt,name=mark,proto3" json:"mark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Position) Reset() {
+	*x = Position{}
+	mi := &file_annals_goclient_common_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Position) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Position) ProtoMessage() {}
+
+func (x *Position) ProtoReflect() protoreflect.Message {
+	mi := &file_annals_goclient_common_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Position.ProtoReflect.Descriptor instead.
+func (*Position) Descriptor() ([]byte, []int) {
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Position) GetIncarnation() []byte {
+	if x != nil {
+		return x.Incarnation
+	}
+	return nil
+}
+
+func (x *Position) GetT() uint64 {
+	if x != nil {
+		return x.T
+	}
+	return 0
+}
+
+func (x *Position) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 type TransactionState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -263,7 +331,7 @@ type TransactionState struct {
 
 func (x *TransactionState) Reset() {
 	*x = TransactionState{}
-	mi := &file_annals_goclient_common_proto_msgTypes[1]
+	mi := &file_annals_goclient_common_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -275,7 +343,7 @@ func (x *TransactionState) String() string {
 func (*TransactionState) ProtoMessage() {}
 
 func (x *TransactionState) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[1]
+	mi := &file_annals_goclient_common_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -288,7 +356,7 @@ func (x *TransactionState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionState.ProtoReflect.Descriptor instead.
 func (*TransactionState) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{1}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TransactionState) GetToken() []byte {
@@ -319,7 +387,7 @@ type TransactionData struct {
 
 func (x *TransactionData) Reset() {
 	*x = TransactionData{}
-	mi := &file_annals_goclient_common_proto_msgTypes[2]
+	mi := &file_annals_goclient_common_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -331,7 +399,7 @@ func (x *TransactionData) String() string {
 func (*TransactionData) ProtoMessage() {}
 
 func (x *TransactionData) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[2]
+	mi := &file_annals_goclient_common_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -344,7 +412,7 @@ func (x *TransactionData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionData.ProtoReflect.Descriptor instead.
 func (*TransactionData) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{2}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TransactionData) GetData() isTransactionData_Data {
@@ -418,7 +486,7 @@ type EntityRef struct {
 
 func (x *EntityRef) Reset() {
 	*x = EntityRef{}
-	mi := &file_annals_goclient_common_proto_msgTypes[3]
+	mi := &file_annals_goclient_common_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +498,7 @@ func (x *EntityRef) String() string {
 func (*EntityRef) ProtoMessage() {}
 
 func (x *EntityRef) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[3]
+	mi := &file_annals_goclient_common_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +511,7 @@ func (x *EntityRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntityRef.ProtoReflect.Descriptor instead.
 func (*EntityRef) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{3}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *EntityRef) GetRef() isEntityRef_Ref {
@@ -527,7 +595,7 @@ type LookupRef struct {
 
 func (x *LookupRef) Reset() {
 	*x = LookupRef{}
-	mi := &file_annals_goclient_common_proto_msgTypes[4]
+	mi := &file_annals_goclient_common_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -539,7 +607,7 @@ func (x *LookupRef) String() string {
 func (*LookupRef) ProtoMessage() {}
 
 func (x *LookupRef) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[4]
+	mi := &file_annals_goclient_common_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -552,7 +620,7 @@ func (x *LookupRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRef.ProtoReflect.Descriptor instead.
 func (*LookupRef) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{4}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LookupRef) GetAttribute() string {
@@ -580,7 +648,7 @@ type View struct {
 
 func (x *View) Reset() {
 	*x = View{}
-	mi := &file_annals_goclient_common_proto_msgTypes[5]
+	mi := &file_annals_goclient_common_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +660,7 @@ func (x *View) String() string {
 func (*View) ProtoMessage() {}
 
 func (x *View) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[5]
+	mi := &file_annals_goclient_common_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +673,7 @@ func (x *View) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use View.ProtoReflect.Descriptor instead.
 func (*View) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{5}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *View) GetAsOf() *TimePoint {
@@ -642,7 +710,7 @@ type TimePoint struct {
 
 func (x *TimePoint) Reset() {
 	*x = TimePoint{}
-	mi := &file_annals_goclient_common_proto_msgTypes[6]
+	mi := &file_annals_goclient_common_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +722,7 @@ func (x *TimePoint) String() string {
 func (*TimePoint) ProtoMessage() {}
 
 func (x *TimePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[6]
+	mi := &file_annals_goclient_common_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,7 +735,7 @@ func (x *TimePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimePoint.ProtoReflect.Descriptor instead.
 func (*TimePoint) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{6}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TimePoint) GetPoint() isTimePoint_Point {
@@ -726,7 +794,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_annals_goclient_common_proto_msgTypes[7]
+	mi := &file_annals_goclient_common_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +806,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[7]
+	mi := &file_annals_goclient_common_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +819,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{7}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadLevel) GetLevel() isReadLevel_Level {
@@ -833,7 +901,7 @@ type LinearizableRead struct {
 
 func (x *LinearizableRead) Reset() {
 	*x = LinearizableRead{}
-	mi := &file_annals_goclient_common_proto_msgTypes[8]
+	mi := &file_annals_goclient_common_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +913,7 @@ func (x *LinearizableRead) String() string {
 func (*LinearizableRead) ProtoMessage() {}
 
 func (x *LinearizableRead) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[8]
+	mi := &file_annals_goclient_common_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +926,7 @@ func (x *LinearizableRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinearizableRead.ProtoReflect.Descriptor instead.
 func (*LinearizableRead) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{8}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{9}
 }
 
 type ReturnKeys struct {
@@ -871,7 +939,7 @@ type ReturnKeys struct {
 
 func (x *ReturnKeys) Reset() {
 	*x = ReturnKeys{}
-	mi := &file_annals_goclient_common_proto_msgTypes[9]
+	mi := &file_annals_goclient_common_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +951,7 @@ func (x *ReturnKeys) String() string {
 func (*ReturnKeys) ProtoMessage() {}
 
 func (x *ReturnKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[9]
+	mi := &file_annals_goclient_common_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +964,7 @@ func (x *ReturnKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnKeys.ProtoReflect.Descriptor instead.
 func (*ReturnKeys) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{9}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReturnKeys) GetKind() ReturnKeyKind {
@@ -923,7 +991,7 @@ type ColumnInfo struct {
 
 func (x *ColumnInfo) Reset() {
 	*x = ColumnInfo{}
-	mi := &file_annals_goclient_common_proto_msgTypes[10]
+	mi := &file_annals_goclient_common_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1003,7 @@ func (x *ColumnInfo) String() string {
 func (*ColumnInfo) ProtoMessage() {}
 
 func (x *ColumnInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[10]
+	mi := &file_annals_goclient_common_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1016,7 @@ func (x *ColumnInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnInfo.ProtoReflect.Descriptor instead.
 func (*ColumnInfo) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{10}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ColumnInfo) GetName() string {
@@ -974,13 +1042,14 @@ type ResultHeader struct {
 	BasisT        uint64                 `protobuf:"varint,5,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	ServedBy      string                 `protobuf:"bytes,6,opt,name=served_by,json=servedBy,proto3" json:"served_by,omitempty"`
 	CursorId      []byte                 `protobuf:"bytes,7,opt,name=cursor_id,json=cursorId,proto3" json:"cursor_id,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,10,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResultHeader) Reset() {
 	*x = ResultHeader{}
-	mi := &file_annals_goclient_common_proto_msgTypes[11]
+	mi := &file_annals_goclient_common_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1061,7 @@ func (x *ResultHeader) String() string {
 func (*ResultHeader) ProtoMessage() {}
 
 func (x *ResultHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[11]
+	mi := &file_annals_goclient_common_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1074,7 @@ func (x *ResultHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultHeader.ProtoReflect.Descriptor instead.
 func (*ResultHeader) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{11}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ResultHeader) GetShape() ResultShape {
@@ -1057,6 +1126,13 @@ func (x *ResultHeader) GetCursorId() []byte {
 	return nil
 }
 
+func (x *ResultHeader) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 type ResultTrailer struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	RowCount         uint64                 `protobuf:"varint,1,opt,name=row_count,json=rowCount,proto3" json:"row_count,omitempty"`
@@ -1070,7 +1146,7 @@ type ResultTrailer struct {
 
 func (x *ResultTrailer) Reset() {
 	*x = ResultTrailer{}
-	mi := &file_annals_goclient_common_proto_msgTypes[12]
+	mi := &file_annals_goclient_common_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1158,7 @@ func (x *ResultTrailer) String() string {
 func (*ResultTrailer) ProtoMessage() {}
 
 func (x *ResultTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[12]
+	mi := &file_annals_goclient_common_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1171,7 @@ func (x *ResultTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultTrailer.ProtoReflect.Descriptor instead.
 func (*ResultTrailer) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{12}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ResultTrailer) GetRowCount() uint64 {
@@ -1150,7 +1226,7 @@ type StreamOptions struct {
 
 func (x *StreamOptions) Reset() {
 	*x = StreamOptions{}
-	mi := &file_annals_goclient_common_proto_msgTypes[13]
+	mi := &file_annals_goclient_common_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1238,7 @@ func (x *StreamOptions) String() string {
 func (*StreamOptions) ProtoMessage() {}
 
 func (x *StreamOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[13]
+	mi := &file_annals_goclient_common_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1251,7 @@ func (x *StreamOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamOptions.ProtoReflect.Descriptor instead.
 func (*StreamOptions) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{13}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StreamOptions) GetTimeoutMs() uint32 {
@@ -1251,7 +1327,7 @@ type Tempid struct {
 
 func (x *Tempid) Reset() {
 	*x = Tempid{}
-	mi := &file_annals_goclient_common_proto_msgTypes[14]
+	mi := &file_annals_goclient_common_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1339,7 @@ func (x *Tempid) String() string {
 func (*Tempid) ProtoMessage() {}
 
 func (x *Tempid) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[14]
+	mi := &file_annals_goclient_common_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1352,7 @@ func (x *Tempid) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tempid.ProtoReflect.Descriptor instead.
 func (*Tempid) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{14}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Tempid) GetName() string {
@@ -1304,13 +1380,14 @@ type TransactionReport struct {
 	Lineage       []byte                 `protobuf:"bytes,7,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	DatomCount    uint64                 `protobuf:"varint,8,opt,name=datom_count,json=datomCount,proto3" json:"datom_count,omitempty"`
 	TempidCount   uint64                 `protobuf:"varint,9,opt,name=tempid_count,json=tempidCount,proto3" json:"tempid_count,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,11,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransactionReport) Reset() {
 	*x = TransactionReport{}
-	mi := &file_annals_goclient_common_proto_msgTypes[15]
+	mi := &file_annals_goclient_common_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1322,7 +1399,7 @@ func (x *TransactionReport) String() string {
 func (*TransactionReport) ProtoMessage() {}
 
 func (x *TransactionReport) ProtoReflect() protoreflect.Message {
-	mi := &file_annals_goclient_common_proto_msgTypes[15]
+	mi := &file_annals_goclient_common_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1335,7 +1412,7 @@ func (x *TransactionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionReport.ProtoReflect.Descriptor instead.
 func (*TransactionReport) Descriptor() ([]byte, []int) {
-	return file_annals_goclient_common_proto_rawDescGZIP(), []int{15}
+	return file_annals_goclient_common_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransactionReport) GetIncarnation() []byte {
@@ -1401,11 +1478,18 @@ func (x *TransactionReport) GetTempidCount() uint64 {
 	return 0
 }
 
+func (x *TransactionReport) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 var File_annals_goclient_common_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_common_proto_rawDesc = "" +
 	"\n" +
-	"\x1cannals/goclient/common.proto\x12\x0fannals.goclient\x1a\x1bannals/goclient/value.proto\"\xcc\x03\n" +
+	"\x1cannals/goclient/common.proto\x12\x0fannals.goclient\x1a\x1bannals/goclient/value.proto\"\xe9\x03\n" +
 	"\rDatabaseValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12)\n" +
@@ -1420,8 +1504,13 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"speculated\x12)\n" +
 	"\x10seen_incarnation\x18\t \x01(\fR\x0fseenIncarnation\x12C\n" +
 	"\vtransaction\x18\n" +
-	" \x01(\v2!.annals.goclient.TransactionStateR\vtransactionB\x12\n" +
-	"\x10_with_instant_ms\"b\n" +
+	" \x01(\v2!.annals.goclient.TransactionStateR\vtransaction\x12\x1b\n" +
+	"\tseen_mark\x18\v \x01(\x06R\bseenMarkB\x12\n" +
+	"\x10_with_instant_ms\"N\n" +
+	"\bPosition\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\f\n" +
+	"\x01t\x18\x02 \x01(\x04R\x01t\x12\x12\n" +
+	"\x04mark\x18\x03 \x01(\x06R\x04mark\"b\n" +
 	"\x10TransactionState\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x128\n" +
 	"\x06writes\x18\x02 \x03(\v2 .annals.goclient.TransactionDataR\x06writes\"\xa8\x01\n" +
@@ -1463,7 +1552,7 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\n" +
 	"ColumnInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\"\xd3\x02\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\"\xe7\x02\n" +
 	"\fResultHeader\x122\n" +
 	"\x05shape\x18\x01 \x01(\x0e2\x1c.annals.goclient.ResultShapeR\x05shape\x125\n" +
 	"\acolumns\x18\x02 \x03(\v2\x1b.annals.goclient.ColumnInfoR\acolumns\x12<\n" +
@@ -1472,7 +1561,9 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x05 \x01(\x04R\x06basisT\x12\x1b\n" +
 	"\tserved_by\x18\x06 \x01(\tR\bservedBy\x12\x1b\n" +
-	"\tcursor_id\x18\a \x01(\fR\bcursorIdJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
+	"\tcursor_id\x18\a \x01(\fR\bcursorId\x12\x12\n" +
+	"\x04mark\x18\n" +
+	" \x01(\x06R\x04markJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
 	"R\bwarningsR\x0fwarning_details\"\xa7\x01\n" +
 	"\rResultTrailer\x12\x1b\n" +
 	"\trow_count\x18\x01 \x01(\x04R\browCount\x12\x1d\n" +
@@ -1499,7 +1590,7 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\x06_limit\"4\n" +
 	"\x06Tempid\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06entity\x18\x02 \x01(\x06R\x06entity\"\xc3\x02\n" +
+	"\x06entity\x18\x02 \x01(\x06R\x06entity\"\xd7\x02\n" +
 	"\x11TransactionReport\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\f\n" +
 	"\x01t\x18\x02 \x01(\x04R\x01t\x12\x0e\n" +
@@ -1511,7 +1602,8 @@ const file_annals_goclient_common_proto_rawDesc = "" +
 	"\alineage\x18\a \x01(\fR\alineage\x12\x1f\n" +
 	"\vdatom_count\x18\b \x01(\x04R\n" +
 	"datomCount\x12!\n" +
-	"\ftempid_count\x18\t \x01(\x04R\vtempidCountJ\x04\b\n" +
+	"\ftempid_count\x18\t \x01(\x04R\vtempidCount\x12\x12\n" +
+	"\x04mark\x18\v \x01(\x06R\x04markJ\x04\b\n" +
 	"\x10\vR\bwarnings*\xd4\x01\n" +
 	"\vResultShape\x12\x1c\n" +
 	"\x18RESULT_SHAPE_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -1542,49 +1634,50 @@ func file_annals_goclient_common_proto_rawDescGZIP() []byte {
 }
 
 var file_annals_goclient_common_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_annals_goclient_common_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_annals_goclient_common_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_annals_goclient_common_proto_goTypes = []any{
 	(ResultShape)(0),          // 0: annals.goclient.ResultShape
 	(ReturnKeyKind)(0),        // 1: annals.goclient.ReturnKeyKind
 	(*DatabaseValue)(nil),     // 2: annals.goclient.DatabaseValue
-	(*TransactionState)(nil),  // 3: annals.goclient.TransactionState
-	(*TransactionData)(nil),   // 4: annals.goclient.TransactionData
-	(*EntityRef)(nil),         // 5: annals.goclient.EntityRef
-	(*LookupRef)(nil),         // 6: annals.goclient.LookupRef
-	(*View)(nil),              // 7: annals.goclient.View
-	(*TimePoint)(nil),         // 8: annals.goclient.TimePoint
-	(*ReadLevel)(nil),         // 9: annals.goclient.ReadLevel
-	(*LinearizableRead)(nil),  // 10: annals.goclient.LinearizableRead
-	(*ReturnKeys)(nil),        // 11: annals.goclient.ReturnKeys
-	(*ColumnInfo)(nil),        // 12: annals.goclient.ColumnInfo
-	(*ResultHeader)(nil),      // 13: annals.goclient.ResultHeader
-	(*ResultTrailer)(nil),     // 14: annals.goclient.ResultTrailer
-	(*StreamOptions)(nil),     // 15: annals.goclient.StreamOptions
-	(*Tempid)(nil),            // 16: annals.goclient.Tempid
-	(*TransactionReport)(nil), // 17: annals.goclient.TransactionReport
-	(*ValueList)(nil),         // 18: annals.goclient.ValueList
-	(*Value)(nil),             // 19: annals.goclient.Value
-	(*Chunk)(nil),             // 20: annals.goclient.Chunk
+	(*Position)(nil),          // 3: annals.goclient.Position
+	(*TransactionState)(nil),  // 4: annals.goclient.TransactionState
+	(*TransactionData)(nil),   // 5: annals.goclient.TransactionData
+	(*EntityRef)(nil),         // 6: annals.goclient.EntityRef
+	(*LookupRef)(nil),         // 7: annals.goclient.LookupRef
+	(*View)(nil),              // 8: annals.goclient.View
+	(*TimePoint)(nil),         // 9: annals.goclient.TimePoint
+	(*ReadLevel)(nil),         // 10: annals.goclient.ReadLevel
+	(*LinearizableRead)(nil),  // 11: annals.goclient.LinearizableRead
+	(*ReturnKeys)(nil),        // 12: annals.goclient.ReturnKeys
+	(*ColumnInfo)(nil),        // 13: annals.goclient.ColumnInfo
+	(*ResultHeader)(nil),      // 14: annals.goclient.ResultHeader
+	(*ResultTrailer)(nil),     // 15: annals.goclient.ResultTrailer
+	(*StreamOptions)(nil),     // 16: annals.goclient.StreamOptions
+	(*Tempid)(nil),            // 17: annals.goclient.Tempid
+	(*TransactionReport)(nil), // 18: annals.goclient.TransactionReport
+	(*ValueList)(nil),         // 19: annals.goclient.ValueList
+	(*Value)(nil),             // 20: annals.goclient.Value
+	(*Chunk)(nil),             // 21: annals.goclient.Chunk
 }
 var file_annals_goclient_common_proto_depIdxs = []int32{
-	7,  // 0: annals.goclient.DatabaseValue.view:type_name -> annals.goclient.View
-	9,  // 1: annals.goclient.DatabaseValue.read_level:type_name -> annals.goclient.ReadLevel
-	4,  // 2: annals.goclient.DatabaseValue.speculated:type_name -> annals.goclient.TransactionData
-	3,  // 3: annals.goclient.DatabaseValue.transaction:type_name -> annals.goclient.TransactionState
-	4,  // 4: annals.goclient.TransactionState.writes:type_name -> annals.goclient.TransactionData
-	18, // 5: annals.goclient.TransactionData.forms:type_name -> annals.goclient.ValueList
-	3,  // 6: annals.goclient.TransactionData.transaction:type_name -> annals.goclient.TransactionState
-	6,  // 7: annals.goclient.EntityRef.lookup:type_name -> annals.goclient.LookupRef
-	19, // 8: annals.goclient.LookupRef.value:type_name -> annals.goclient.Value
-	8,  // 9: annals.goclient.View.as_of:type_name -> annals.goclient.TimePoint
-	8,  // 10: annals.goclient.View.since:type_name -> annals.goclient.TimePoint
-	10, // 11: annals.goclient.ReadLevel.linearizable:type_name -> annals.goclient.LinearizableRead
+	8,  // 0: annals.goclient.DatabaseValue.view:type_name -> annals.goclient.View
+	10, // 1: annals.goclient.DatabaseValue.read_level:type_name -> annals.goclient.ReadLevel
+	5,  // 2: annals.goclient.DatabaseValue.speculated:type_name -> annals.goclient.TransactionData
+	4,  // 3: annals.goclient.DatabaseValue.transaction:type_name -> annals.goclient.TransactionState
+	5,  // 4: annals.goclient.TransactionState.writes:type_name -> annals.goclient.TransactionData
+	19, // 5: annals.goclient.TransactionData.forms:type_name -> annals.goclient.ValueList
+	4,  // 6: annals.goclient.TransactionData.transaction:type_name -> annals.goclient.TransactionState
+	7,  // 7: annals.goclient.EntityRef.lookup:type_name -> annals.goclient.LookupRef
+	20, // 8: annals.goclient.LookupRef.value:type_name -> annals.goclient.Value
+	9,  // 9: annals.goclient.View.as_of:type_name -> annals.goclient.TimePoint
+	9,  // 10: annals.goclient.View.since:type_name -> annals.goclient.TimePoint
+	11, // 11: annals.goclient.ReadLevel.linearizable:type_name -> annals.goclient.LinearizableRead
 	1,  // 12: annals.goclient.ReturnKeys.kind:type_name -> annals.goclient.ReturnKeyKind
 	0,  // 13: annals.goclient.ResultHeader.shape:type_name -> annals.goclient.ResultShape
-	12, // 14: annals.goclient.ResultHeader.columns:type_name -> annals.goclient.ColumnInfo
-	11, // 15: annals.goclient.ResultHeader.return_keys:type_name -> annals.goclient.ReturnKeys
-	16, // 16: annals.goclient.TransactionReport.tempids:type_name -> annals.goclient.Tempid
-	20, // 17: annals.goclient.TransactionReport.datoms:type_name -> annals.goclient.Chunk
+	13, // 14: annals.goclient.ResultHeader.columns:type_name -> annals.goclient.ColumnInfo
+	12, // 15: annals.goclient.ResultHeader.return_keys:type_name -> annals.goclient.ReturnKeys
+	17, // 16: annals.goclient.TransactionReport.tempids:type_name -> annals.goclient.Tempid
+	21, // 17: annals.goclient.TransactionReport.datoms:type_name -> annals.goclient.Chunk
 	18, // [18:18] is the sub-list for method output_type
 	18, // [18:18] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name
@@ -1599,35 +1692,35 @@ func file_annals_goclient_common_proto_init() {
 	}
 	file_annals_goclient_value_proto_init()
 	file_annals_goclient_common_proto_msgTypes[0].OneofWrappers = []any{}
-	file_annals_goclient_common_proto_msgTypes[2].OneofWrappers = []any{
+	file_annals_goclient_common_proto_msgTypes[3].OneofWrappers = []any{
 		(*TransactionData_Edn)(nil),
 		(*TransactionData_Forms)(nil),
 		(*TransactionData_Transaction)(nil),
 	}
-	file_annals_goclient_common_proto_msgTypes[3].OneofWrappers = []any{
+	file_annals_goclient_common_proto_msgTypes[4].OneofWrappers = []any{
 		(*EntityRef_Id)(nil),
 		(*EntityRef_Ident)(nil),
 		(*EntityRef_Lookup)(nil),
 		(*EntityRef_Edn)(nil),
 	}
-	file_annals_goclient_common_proto_msgTypes[6].OneofWrappers = []any{
+	file_annals_goclient_common_proto_msgTypes[7].OneofWrappers = []any{
 		(*TimePoint_TOrTx)(nil),
 		(*TimePoint_InstantMs)(nil),
 	}
-	file_annals_goclient_common_proto_msgTypes[7].OneofWrappers = []any{
+	file_annals_goclient_common_proto_msgTypes[8].OneofWrappers = []any{
 		(*ReadLevel_AtLeastT)(nil),
 		(*ReadLevel_ExactlyT)(nil),
 		(*ReadLevel_Linearizable)(nil),
 		(*ReadLevel_MaxStalenessMs)(nil),
 	}
-	file_annals_goclient_common_proto_msgTypes[13].OneofWrappers = []any{}
+	file_annals_goclient_common_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_annals_goclient_common_proto_rawDesc), len(file_annals_goclient_common_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

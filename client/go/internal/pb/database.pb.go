@@ -755,6 +755,7 @@ type SyncResponse struct {
 	Incarnation   []byte                 `protobuf:"bytes,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	T             uint64                 `protobuf:"varint,2,opt,name=t,proto3" json:"t,omitempty"`
 	Lineage       []byte                 `protobuf:"bytes,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,4,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -810,6 +811,13 @@ func (x *SyncResponse) GetLineage() []byte {
 	return nil
 }
 
+func (x *SyncResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 var File_annals_goclient_database_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_database_proto_rawDesc = "" +
@@ -863,11 +871,12 @@ const file_annals_goclient_database_proto_rawDesc = "" +
 	"\x01t\x18\x02 \x01(\x04H\x00R\x01t\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMsB\x04\n" +
-	"\x02_t\"X\n" +
+	"\x02_t\"l\n" +
 	"\fSyncResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\f\n" +
 	"\x01t\x18\x02 \x01(\x04R\x01t\x12\x18\n" +
-	"\alineage\x18\x03 \x01(\fR\alineage*r\n" +
+	"\alineage\x18\x03 \x01(\fR\alineage\x12\x12\n" +
+	"\x04mark\x18\x04 \x01(\x06R\x04mark*r\n" +
 	"\x11SchemaFlexibility\x12\"\n" +
 	"\x1eSCHEMA_FLEXIBILITY_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18SCHEMA_FLEXIBILITY_WRITE\x10\x01\x12\x1b\n" +

@@ -783,6 +783,7 @@ type LiveAdvance struct {
 	ExcisedT      uint64                 `protobuf:"varint,4,opt,name=excised_t,json=excisedT,proto3" json:"excised_t,omitempty"`
 	SchemaOnRead  bool                   `protobuf:"varint,5,opt,name=schema_on_read,json=schemaOnRead,proto3" json:"schema_on_read,omitempty"`
 	Fingerprint   []byte                 `protobuf:"bytes,6,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,7,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -857,6 +858,13 @@ func (x *LiveAdvance) GetFingerprint() []byte {
 		return x.Fingerprint
 	}
 	return nil
+}
+
+func (x *LiveAdvance) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 type LiveChange struct {
@@ -1154,6 +1162,7 @@ type FollowRequest struct {
 	Database      *DatabaseValue         `protobuf:"bytes,1,opt,name=database,proto3" json:"database,omitempty"`
 	AfterT        *uint64                `protobuf:"varint,2,opt,name=after_t,json=afterT,proto3,oneof" json:"after_t,omitempty"`
 	RowFormat     uint32                 `protobuf:"varint,3,opt,name=row_format,json=rowFormat,proto3" json:"row_format,omitempty"`
+	Seen          *Position              `protobuf:"bytes,4,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1209,11 +1218,20 @@ func (x *FollowRequest) GetRowFormat() uint32 {
 	return 0
 }
 
+func (x *FollowRequest) GetSeen() *Position {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
 type FollowResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Datoms        *Chunk                 `protobuf:"bytes,1,opt,name=datoms,proto3" json:"datoms,omitempty"`
 	ThroughT      uint64                 `protobuf:"varint,2,opt,name=through_t,json=throughT,proto3" json:"through_t,omitempty"`
 	Incarnation   []byte                 `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,4,opt,name=mark,proto3" json:"mark,omitempty"`
+	Marks         []uint64               `protobuf:"fixed64,5,rep,packed,name=marks,proto3" json:"marks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1265,6 +1283,20 @@ func (x *FollowResponse) GetThroughT() uint64 {
 func (x *FollowResponse) GetIncarnation() []byte {
 	if x != nil {
 		return x.Incarnation
+	}
+	return nil
+}
+
+func (x *FollowResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
+func (x *FollowResponse) GetMarks() []uint64 {
+	if x != nil {
+		return x.Marks
 	}
 	return nil
 }
@@ -1327,6 +1359,7 @@ type ExplainSubscriptionResponse struct {
 	BasisT        uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	Data          string                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1389,6 +1422,13 @@ func (x *ExplainSubscriptionResponse) GetData() string {
 	return ""
 }
 
+func (x *ExplainSubscriptionResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 var File_annals_goclient_live_proto protoreflect.FileDescriptor
 
 const file_annals_goclient_live_proto_rawDesc = "" +
@@ -1449,7 +1489,7 @@ const file_annals_goclient_live_proto_rawDesc = "" +
 	"\x06idents\x18\x01 \x03(\v2\x1c.annals.goclient.FormerIdentR\x06idents\";\n" +
 	"\vFormerIdent\x12\x14\n" +
 	"\x05ident\x18\x01 \x01(\tR\x05ident\x12\x16\n" +
-	"\x06entity\x18\x02 \x01(\x06R\x06entity\"\xcc\x01\n" +
+	"\x06entity\x18\x02 \x01(\x06R\x06entity\"\xe0\x01\n" +
 	"\vLiveAdvance\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12\x1d\n" +
@@ -1457,7 +1497,8 @@ const file_annals_goclient_live_proto_rawDesc = "" +
 	"instant_ms\x18\x03 \x01(\x12R\tinstantMs\x12\x1b\n" +
 	"\texcised_t\x18\x04 \x01(\x04R\bexcisedT\x12$\n" +
 	"\x0eschema_on_read\x18\x05 \x01(\bR\fschemaOnRead\x12 \n" +
-	"\vfingerprint\x18\x06 \x01(\fR\vfingerprint\"\xbd\x03\n" +
+	"\vfingerprint\x18\x06 \x01(\fR\vfingerprint\x12\x12\n" +
+	"\x04mark\x18\a \x01(\x06R\x04mark\"\xbd\x03\n" +
 	"\n" +
 	"LiveChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
@@ -1482,26 +1523,30 @@ const file_annals_goclient_live_proto_rawDesc = "" +
 	"\tcommitted\x18\x02 \x01(\v2\".annals.goclient.TransactionReportH\x00R\tcommitted\x12\x1c\n" +
 	"\brejected\x18\x03 \x01(\fH\x00R\brejected\x12 \n" +
 	"\vfingerprint\x18\x04 \x01(\fR\vfingerprintB\t\n" +
-	"\aoutcome\"\x94\x01\n" +
+	"\aoutcome\"\xc3\x01\n" +
 	"\rFollowRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x1c\n" +
 	"\aafter_t\x18\x02 \x01(\x04H\x00R\x06afterT\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"row_format\x18\x03 \x01(\rR\trowFormatB\n" +
+	"row_format\x18\x03 \x01(\rR\trowFormat\x12-\n" +
+	"\x04seen\x18\x04 \x01(\v2\x19.annals.goclient.PositionR\x04seenB\n" +
 	"\n" +
-	"\b_after_t\"\x7f\n" +
+	"\b_after_t\"\xa9\x01\n" +
 	"\x0eFollowResponse\x12.\n" +
 	"\x06datoms\x18\x01 \x01(\v2\x16.annals.goclient.ChunkR\x06datoms\x12\x1b\n" +
 	"\tthrough_t\x18\x02 \x01(\x04R\bthroughT\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\fR\vincarnation\"\x9b\x01\n" +
+	"\vincarnation\x18\x03 \x01(\fR\vincarnation\x12\x12\n" +
+	"\x04mark\x18\x04 \x01(\x06R\x04mark\x12\x14\n" +
+	"\x05marks\x18\x05 \x03(\x06R\x05marks\"\x9b\x01\n" +
 	"\x1aExplainSubscriptionRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12A\n" +
-	"\fsubscription\x18\x02 \x01(\v2\x1d.annals.goclient.SubscriptionR\fsubscription\"\x80\x01\n" +
+	"\fsubscription\x18\x02 \x01(\v2\x1d.annals.goclient.SubscriptionR\fsubscription\"\x94\x01\n" +
 	"\x1bExplainSubscriptionResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\tR\x04data2\x95\x02\n" +
+	"\x04data\x18\x04 \x01(\tR\x04data\x12\x12\n" +
+	"\x04mark\x18\x05 \x01(\x06R\x04mark2\x95\x02\n" +
 	"\vLiveService\x12G\n" +
 	"\x04Live\x12\x1c.annals.goclient.LiveRequest\x1a\x1d.annals.goclient.LiveResponse(\x010\x01\x12K\n" +
 	"\x06Follow\x12\x1e.annals.goclient.FollowRequest\x1a\x1f.annals.goclient.FollowResponse0\x01\x12p\n" +
@@ -1548,6 +1593,7 @@ var file_annals_goclient_live_proto_goTypes = []any{
 	(*ResultHeader)(nil),                // 23: annals.goclient.ResultHeader
 	(*Chunk)(nil),                       // 24: annals.goclient.Chunk
 	(*TransactionReport)(nil),           // 25: annals.goclient.TransactionReport
+	(*Position)(nil),                    // 26: annals.goclient.Position
 }
 var file_annals_goclient_live_proto_depIdxs = []int32{
 	1,  // 0: annals.goclient.LiveRequest.open:type_name -> annals.goclient.LiveOpen
@@ -1575,20 +1621,21 @@ var file_annals_goclient_live_proto_depIdxs = []int32{
 	24, // 22: annals.goclient.LiveChange.asserted:type_name -> annals.goclient.Chunk
 	25, // 23: annals.goclient.LiveOutcome.committed:type_name -> annals.goclient.TransactionReport
 	19, // 24: annals.goclient.FollowRequest.database:type_name -> annals.goclient.DatabaseValue
-	24, // 25: annals.goclient.FollowResponse.datoms:type_name -> annals.goclient.Chunk
-	19, // 26: annals.goclient.ExplainSubscriptionRequest.database:type_name -> annals.goclient.DatabaseValue
-	3,  // 27: annals.goclient.ExplainSubscriptionRequest.subscription:type_name -> annals.goclient.Subscription
-	0,  // 28: annals.goclient.LiveService.Live:input_type -> annals.goclient.LiveRequest
-	15, // 29: annals.goclient.LiveService.Follow:input_type -> annals.goclient.FollowRequest
-	17, // 30: annals.goclient.LiveService.ExplainSubscription:input_type -> annals.goclient.ExplainSubscriptionRequest
-	8,  // 31: annals.goclient.LiveService.Live:output_type -> annals.goclient.LiveResponse
-	16, // 32: annals.goclient.LiveService.Follow:output_type -> annals.goclient.FollowResponse
-	18, // 33: annals.goclient.LiveService.ExplainSubscription:output_type -> annals.goclient.ExplainSubscriptionResponse
-	31, // [31:34] is the sub-list for method output_type
-	28, // [28:31] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	26, // 25: annals.goclient.FollowRequest.seen:type_name -> annals.goclient.Position
+	24, // 26: annals.goclient.FollowResponse.datoms:type_name -> annals.goclient.Chunk
+	19, // 27: annals.goclient.ExplainSubscriptionRequest.database:type_name -> annals.goclient.DatabaseValue
+	3,  // 28: annals.goclient.ExplainSubscriptionRequest.subscription:type_name -> annals.goclient.Subscription
+	0,  // 29: annals.goclient.LiveService.Live:input_type -> annals.goclient.LiveRequest
+	15, // 30: annals.goclient.LiveService.Follow:input_type -> annals.goclient.FollowRequest
+	17, // 31: annals.goclient.LiveService.ExplainSubscription:input_type -> annals.goclient.ExplainSubscriptionRequest
+	8,  // 32: annals.goclient.LiveService.Live:output_type -> annals.goclient.LiveResponse
+	16, // 33: annals.goclient.LiveService.Follow:output_type -> annals.goclient.FollowResponse
+	18, // 34: annals.goclient.LiveService.ExplainSubscription:output_type -> annals.goclient.ExplainSubscriptionResponse
+	32, // [32:35] is the sub-list for method output_type
+	29, // [29:32] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_annals_goclient_live_proto_init() }

@@ -871,6 +871,7 @@ type ExplainResponse struct {
 	BasisT        uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	Data          string                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -931,6 +932,13 @@ func (x *ExplainResponse) GetData() string {
 		return x.Data
 	}
 	return ""
+}
+
+func (x *ExplainResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 type PullRequest struct {
@@ -1023,6 +1031,7 @@ type PullResponse struct {
 	BasisT           uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	Values           []*Value               `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
 	TransactionToken []byte                 `protobuf:"bytes,4,opt,name=transaction_token,json=transactionToken,proto3" json:"transaction_token,omitempty"`
+	Mark             uint64                 `protobuf:"fixed64,6,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1083,6 +1092,13 @@ func (x *PullResponse) GetTransactionToken() []byte {
 		return x.TransactionToken
 	}
 	return nil
+}
+
+func (x *PullResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 type SpeculateRequest struct {
@@ -1151,6 +1167,7 @@ type SpeculateResponse struct {
 	BasisT           uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	Reports          []*TransactionReport   `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`
 	TransactionToken []byte                 `protobuf:"bytes,4,opt,name=transaction_token,json=transactionToken,proto3" json:"transaction_token,omitempty"`
+	Mark             uint64                 `protobuf:"fixed64,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1211,6 +1228,13 @@ func (x *SpeculateResponse) GetTransactionToken() []byte {
 		return x.TransactionToken
 	}
 	return nil
+}
+
+func (x *SpeculateResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 type DatomsRequest struct {
@@ -1857,6 +1881,7 @@ type EntityResponse struct {
 	BasisT           uint64                 `protobuf:"varint,2,opt,name=basis_t,json=basisT,proto3" json:"basis_t,omitempty"`
 	Values           []*Value               `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
 	TransactionToken []byte                 `protobuf:"bytes,4,opt,name=transaction_token,json=transactionToken,proto3" json:"transaction_token,omitempty"`
+	Mark             uint64                 `protobuf:"fixed64,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1919,6 +1944,13 @@ func (x *EntityResponse) GetTransactionToken() []byte {
 	return nil
 }
 
+func (x *EntityResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 type DbStatsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Database      *DatabaseValue         `protobuf:"bytes,1,opt,name=database,proto3" json:"database,omitempty"`
@@ -1978,6 +2010,7 @@ type DbStatsResponse struct {
 	Datoms        uint64                 `protobuf:"varint,3,opt,name=datoms,proto3" json:"datoms,omitempty"`
 	Current       uint64                 `protobuf:"varint,4,opt,name=current,proto3" json:"current,omitempty"`
 	Attributes    []*AttributeStats      `protobuf:"bytes,5,rep,name=attributes,proto3" json:"attributes,omitempty"`
+	Mark          uint64                 `protobuf:"fixed64,6,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2045,6 +2078,13 @@ func (x *DbStatsResponse) GetAttributes() []*AttributeStats {
 		return x.Attributes
 	}
 	return nil
+}
+
+func (x *DbStatsResponse) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 type AttributeStats struct {
@@ -2174,12 +2214,13 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"\amessage\"_\n" +
 	"\x0eExplainRequest\x123\n" +
 	"\x05query\x18\x01 \x01(\v2\x1d.annals.goclient.QueryRequestR\x05query\x12\x18\n" +
-	"\aanalyze\x18\x02 \x01(\bR\aanalyze\"t\n" +
+	"\aanalyze\x18\x02 \x01(\bR\aanalyze\"\x88\x01\n" +
 	"\x0fExplainResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\tR\x04data\"\xfe\x01\n" +
+	"\x04data\x18\x04 \x01(\tR\x04data\x12\x12\n" +
+	"\x04mark\x18\x05 \x01(\x06R\x04mark\"\xfe\x01\n" +
 	"\vPullRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x18\n" +
 	"\apattern\x18\x02 \x01(\tR\apattern\x12\x1a\n" +
@@ -2188,22 +2229,24 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\x12;\n" +
 	"\ventity_refs\x18\x05 \x03(\v2\x1a.annals.goclient.EntityRefR\n" +
 	"entityRefs\x12!\n" +
-	"\fanswer_bytes\x18\x06 \x01(\rR\vanswerBytes\"\xb6\x01\n" +
+	"\fanswer_bytes\x18\x06 \x01(\rR\vanswerBytes\"\xca\x01\n" +
 	"\fPullResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12.\n" +
 	"\x06values\x18\x03 \x03(\v2\x16.annals.goclient.ValueR\x06values\x12+\n" +
-	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionTokenJ\x04\b\x05\x10\x06R\bwarnings\"\x90\x01\n" +
+	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\x12\x12\n" +
+	"\x04mark\x18\x06 \x01(\x06R\x04markJ\x04\b\x05\x10\x06R\bwarnings\"\x90\x01\n" +
 	"\x10SpeculateRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12!\n" +
-	"\fanswer_bytes\x18\x03 \x01(\rR\vanswerBytes\"\xb9\x01\n" +
+	"\fanswer_bytes\x18\x03 \x01(\rR\vanswerBytes\"\xcd\x01\n" +
 	"\x11SpeculateResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12<\n" +
 	"\areports\x18\x03 \x03(\v2\".annals.goclient.TransactionReportR\areports\x12+\n" +
-	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\"\xcb\x02\n" +
+	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\x12\x12\n" +
+	"\x04mark\x18\x05 \x01(\x06R\x04mark\"\xcb\x02\n" +
 	"\rDatomsRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x120\n" +
 	"\x05index\x18\x02 \x01(\x0e2\x1a.annals.goclient.IndexKindR\x05index\x12/\n" +
@@ -2252,16 +2295,17 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\x12;\n" +
 	"\ventity_refs\x18\x05 \x03(\v2\x1a.annals.goclient.EntityRefR\n" +
 	"entityRefs\x12!\n" +
-	"\fanswer_bytes\x18\x06 \x01(\rR\vanswerBytes\"\xa8\x01\n" +
+	"\fanswer_bytes\x18\x06 \x01(\rR\vanswerBytes\"\xbc\x01\n" +
 	"\x0eEntityResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12.\n" +
 	"\x06values\x18\x03 \x03(\v2\x16.annals.goclient.ValueR\x06values\x12+\n" +
-	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\"k\n" +
+	"\x11transaction_token\x18\x04 \x01(\fR\x10transactionToken\x12\x12\n" +
+	"\x04mark\x18\x05 \x01(\x06R\x04mark\"k\n" +
 	"\x0eDbStatsRequest\x12:\n" +
 	"\bdatabase\x18\x01 \x01(\v2\x1e.annals.goclient.DatabaseValueR\bdatabase\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xbf\x01\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xd3\x01\n" +
 	"\x0fDbStatsResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\fR\vincarnation\x12\x17\n" +
 	"\abasis_t\x18\x02 \x01(\x04R\x06basisT\x12\x16\n" +
@@ -2269,7 +2313,8 @@ const file_annals_goclient_query_proto_rawDesc = "" +
 	"\acurrent\x18\x04 \x01(\x04R\acurrent\x12?\n" +
 	"\n" +
 	"attributes\x18\x05 \x03(\v2\x1f.annals.goclient.AttributeStatsR\n" +
-	"attributes\"\x8c\x01\n" +
+	"attributes\x12\x12\n" +
+	"\x04mark\x18\x06 \x01(\x06R\x04mark\"\x8c\x01\n" +
 	"\x0eAttributeStats\x12\x14\n" +
 	"\x05ident\x18\x01 \x01(\tR\x05ident\x12\x16\n" +
 	"\x06datoms\x18\x02 \x01(\x04R\x06datoms\x12\x18\n" +

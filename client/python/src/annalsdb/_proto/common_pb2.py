@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from annalsdb._proto import value_pb2 as annals_dot_v1_dot_value__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x16\x61nnals/v1/common.proto\x12\tannals.v1\x1a\x15\x61nnals/v1/value.proto\"\xc8\x02\n\rDatabaseValue\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\x1d\n\x04view\x18\x03 \x01(\x0b\x32\x0f.annals.v1.View\x12(\n\nread_level\x18\x04 \x01(\x0b\x32\x14.annals.v1.ReadLevel\x12\x0c\n\x04with\x18\x05 \x03(\t\x12\x1c\n\x0fwith_instant_ms\x18\x06 \x01(\x12H\x00\x88\x01\x01\x12\x0f\n\x07\x66ilters\x18\x07 \x03(\t\x12.\n\nspeculated\x18\x08 \x03(\x0b\x32\x1a.annals.v1.TransactionData\x12\x18\n\x10seen_incarnation\x18\t \x01(\x0c\x12\x30\n\x0btransaction\x18\n \x01(\x0b\x32\x1b.annals.v1.TransactionStateB\x12\n\x10_with_instant_ms\"M\n\x10TransactionState\x12\r\n\x05token\x18\x01 \x01(\x0c\x12*\n\x06writes\x18\x02 \x03(\x0b\x32\x1a.annals.v1.TransactionData\"\x83\x01\n\x0fTransactionData\x12\r\n\x03\x65\x64n\x18\x01 \x01(\tH\x00\x12%\n\x05\x66orms\x18\x02 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12\x32\n\x0btransaction\x18\x03 \x01(\x0b\x32\x1b.annals.v1.TransactionStateH\x00\x42\x06\n\x04\x64\x61ta\"h\n\tEntityRef\x12\x0c\n\x02id\x18\x01 \x01(\x06H\x00\x12\x0f\n\x05ident\x18\x02 \x01(\tH\x00\x12&\n\x06lookup\x18\x03 \x01(\x0b\x32\x14.annals.v1.LookupRefH\x00\x12\r\n\x03\x65\x64n\x18\x04 \x01(\tH\x00\x42\x05\n\x03ref\"?\n\tLookupRef\x12\x11\n\tattribute\x18\x01 \x01(\t\x12\x1f\n\x05value\x18\x02 \x01(\x0b\x32\x10.annals.v1.Value\"a\n\x04View\x12#\n\x05\x61s_of\x18\x01 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12#\n\x05since\x18\x02 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12\x0f\n\x07history\x18\x03 \x01(\x08\"=\n\tTimePoint\x12\x11\n\x07t_or_tx\x18\x01 \x01(\x12H\x00\x12\x14\n\ninstant_ms\x18\x02 \x01(\x12H\x00\x42\x07\n\x05point\"\x90\x01\n\tReadLevel\x12\x14\n\nat_least_t\x18\x01 \x01(\x04H\x00\x12\x13\n\texactly_t\x18\x02 \x01(\x04H\x00\x12\x33\n\x0clinearizable\x18\x03 \x01(\x0b\x32\x1b.annals.v1.LinearizableReadH\x00\x12\x1a\n\x10max_staleness_ms\x18\x04 \x01(\rH\x00\x42\x07\n\x05level\"\x12\n\x10LinearizableRead\"C\n\nReturnKeys\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.annals.v1.ReturnKeyKind\x12\r\n\x05names\x18\x02 \x03(\t\"(\n\nColumnInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\"\xfc\x01\n\x0cResultHeader\x12%\n\x05shape\x18\x01 \x01(\x0e\x32\x16.annals.v1.ResultShape\x12&\n\x07\x63olumns\x18\x02 \x03(\x0b\x32\x15.annals.v1.ColumnInfo\x12*\n\x0breturn_keys\x18\x03 \x01(\x0b\x32\x15.annals.v1.ReturnKeys\x12\x13\n\x0bincarnation\x18\x04 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x05 \x01(\x04\x12\x11\n\tserved_by\x18\x06 \x01(\t\x12\x11\n\tcursor_id\x18\x07 \x01(\x0cJ\x04\x08\x08\x10\tJ\x04\x08\t\x10\nR\x08warningsR\x0fwarning_details\"q\n\rResultTrailer\x12\x11\n\trow_count\x18\x01 \x01(\x04\x12\x12\n\nelapsed_us\x18\x02 \x01(\x04\x12\x0f\n\x07\x62\x61sis_t\x18\x03 \x01(\x04\x12\r\n\x05stats\x18\x04 \x01(\t\x12\x19\n\x11transaction_token\x18\x05 \x01(\x0c\"\xce\x01\n\rStreamOptions\x12\x12\n\ntimeout_ms\x18\x01 \x01(\r\x12\x13\n\x0b\x63hunk_bytes\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\x12\n\x05limit\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nwant_stats\x18\x05 \x01(\x08\x12\x14\n\x0cresume_token\x18\x06 \x01(\x0c\x12\x12\n\nrow_format\x18\x07 \x01(\r\x12\x14\n\x0c\x61nswer_bytes\x18\x08 \x01(\r\x12\x12\n\nchunk_rows\x18\t \x01(\rB\x08\n\x06_limit\"&\n\x06Tempid\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x65ntity\x18\x02 \x01(\x06\"\xe5\x01\n\x11TransactionReport\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\t\n\x01t\x18\x02 \x01(\x04\x12\n\n\x02tx\x18\x03 \x01(\x06\x12\x12\n\ninstant_ms\x18\x04 \x01(\x12\x12\"\n\x07tempids\x18\x05 \x03(\x0b\x32\x11.annals.v1.Tempid\x12 \n\x06\x64\x61toms\x18\x06 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\x0f\n\x07lineage\x18\x07 \x01(\x0c\x12\x13\n\x0b\x64\x61tom_count\x18\x08 \x01(\x04\x12\x14\n\x0ctempid_count\x18\t \x01(\x04J\x04\x08\n\x10\x0bR\x08warnings*\xd4\x01\n\x0bResultShape\x12\x1c\n\x18RESULT_SHAPE_UNSPECIFIED\x10\x00\x12\x14\n\x10RESULT_SHAPE_SET\x10\x01\x12\x14\n\x10RESULT_SHAPE_BAG\x10\x02\x12\x1b\n\x17RESULT_SHAPE_COLLECTION\x10\x03\x12\x16\n\x12RESULT_SHAPE_TUPLE\x10\x04\x12\x17\n\x13RESULT_SHAPE_SCALAR\x10\x05\x12\x17\n\x13RESULT_SHAPE_DATOMS\x10\x06\x12\x14\n\x10RESULT_SHAPE_LOG\x10\x07*\x85\x01\n\rReturnKeyKind\x12\x1f\n\x1bRETURN_KEY_KIND_UNSPECIFIED\x10\x00\x12\x1b\n\x17RETURN_KEY_KIND_KEYWORD\x10\x01\x12\x1a\n\x16RETURN_KEY_KIND_STRING\x10\x02\x12\x1a\n\x16RETURN_KEY_KIND_SYMBOL\x10\x03\x42!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x16\x61nnals/v1/common.proto\x12\tannals.v1\x1a\x15\x61nnals/v1/value.proto\"\xdb\x02\n\rDatabaseValue\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x0c\x12\x1d\n\x04view\x18\x03 \x01(\x0b\x32\x0f.annals.v1.View\x12(\n\nread_level\x18\x04 \x01(\x0b\x32\x14.annals.v1.ReadLevel\x12\x0c\n\x04with\x18\x05 \x03(\t\x12\x1c\n\x0fwith_instant_ms\x18\x06 \x01(\x12H\x00\x88\x01\x01\x12\x0f\n\x07\x66ilters\x18\x07 \x03(\t\x12.\n\nspeculated\x18\x08 \x03(\x0b\x32\x1a.annals.v1.TransactionData\x12\x18\n\x10seen_incarnation\x18\t \x01(\x0c\x12\x30\n\x0btransaction\x18\n \x01(\x0b\x32\x1b.annals.v1.TransactionState\x12\x11\n\tseen_mark\x18\x0b \x01(\x06\x42\x12\n\x10_with_instant_ms\"8\n\x08Position\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\t\n\x01t\x18\x02 \x01(\x04\x12\x0c\n\x04mark\x18\x03 \x01(\x06\"M\n\x10TransactionState\x12\r\n\x05token\x18\x01 \x01(\x0c\x12*\n\x06writes\x18\x02 \x03(\x0b\x32\x1a.annals.v1.TransactionData\"\x83\x01\n\x0fTransactionData\x12\r\n\x03\x65\x64n\x18\x01 \x01(\tH\x00\x12%\n\x05\x66orms\x18\x02 \x01(\x0b\x32\x14.annals.v1.ValueListH\x00\x12\x32\n\x0btransaction\x18\x03 \x01(\x0b\x32\x1b.annals.v1.TransactionStateH\x00\x42\x06\n\x04\x64\x61ta\"h\n\tEntityRef\x12\x0c\n\x02id\x18\x01 \x01(\x06H\x00\x12\x0f\n\x05ident\x18\x02 \x01(\tH\x00\x12&\n\x06lookup\x18\x03 \x01(\x0b\x32\x14.annals.v1.LookupRefH\x00\x12\r\n\x03\x65\x64n\x18\x04 \x01(\tH\x00\x42\x05\n\x03ref\"?\n\tLookupRef\x12\x11\n\tattribute\x18\x01 \x01(\t\x12\x1f\n\x05value\x18\x02 \x01(\x0b\x32\x10.annals.v1.Value\"a\n\x04View\x12#\n\x05\x61s_of\x18\x01 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12#\n\x05since\x18\x02 \x01(\x0b\x32\x14.annals.v1.TimePoint\x12\x0f\n\x07history\x18\x03 \x01(\x08\"=\n\tTimePoint\x12\x11\n\x07t_or_tx\x18\x01 \x01(\x12H\x00\x12\x14\n\ninstant_ms\x18\x02 \x01(\x12H\x00\x42\x07\n\x05point\"\x90\x01\n\tReadLevel\x12\x14\n\nat_least_t\x18\x01 \x01(\x04H\x00\x12\x13\n\texactly_t\x18\x02 \x01(\x04H\x00\x12\x33\n\x0clinearizable\x18\x03 \x01(\x0b\x32\x1b.annals.v1.LinearizableReadH\x00\x12\x1a\n\x10max_staleness_ms\x18\x04 \x01(\rH\x00\x42\x07\n\x05level\"\x12\n\x10LinearizableRead\"C\n\nReturnKeys\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.annals.v1.ReturnKeyKind\x12\r\n\x05names\x18\x02 \x03(\t\"(\n\nColumnInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\"\x8a\x02\n\x0cResultHeader\x12%\n\x05shape\x18\x01 \x01(\x0e\x32\x16.annals.v1.ResultShape\x12&\n\x07\x63olumns\x18\x02 \x03(\x0b\x32\x15.annals.v1.ColumnInfo\x12*\n\x0breturn_keys\x18\x03 \x01(\x0b\x32\x15.annals.v1.ReturnKeys\x12\x13\n\x0bincarnation\x18\x04 \x01(\x0c\x12\x0f\n\x07\x62\x61sis_t\x18\x05 \x01(\x04\x12\x11\n\tserved_by\x18\x06 \x01(\t\x12\x11\n\tcursor_id\x18\x07 \x01(\x0c\x12\x0c\n\x04mark\x18\n \x01(\x06J\x04\x08\x08\x10\tJ\x04\x08\t\x10\nR\x08warningsR\x0fwarning_details\"q\n\rResultTrailer\x12\x11\n\trow_count\x18\x01 \x01(\x04\x12\x12\n\nelapsed_us\x18\x02 \x01(\x04\x12\x0f\n\x07\x62\x61sis_t\x18\x03 \x01(\x04\x12\r\n\x05stats\x18\x04 \x01(\t\x12\x19\n\x11transaction_token\x18\x05 \x01(\x0c\"\xce\x01\n\rStreamOptions\x12\x12\n\ntimeout_ms\x18\x01 \x01(\r\x12\x13\n\x0b\x63hunk_bytes\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\x12\n\x05limit\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nwant_stats\x18\x05 \x01(\x08\x12\x14\n\x0cresume_token\x18\x06 \x01(\x0c\x12\x12\n\nrow_format\x18\x07 \x01(\r\x12\x14\n\x0c\x61nswer_bytes\x18\x08 \x01(\r\x12\x12\n\nchunk_rows\x18\t \x01(\rB\x08\n\x06_limit\"&\n\x06Tempid\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x65ntity\x18\x02 \x01(\x06\"\xf3\x01\n\x11TransactionReport\x12\x13\n\x0bincarnation\x18\x01 \x01(\x0c\x12\t\n\x01t\x18\x02 \x01(\x04\x12\n\n\x02tx\x18\x03 \x01(\x06\x12\x12\n\ninstant_ms\x18\x04 \x01(\x12\x12\"\n\x07tempids\x18\x05 \x03(\x0b\x32\x11.annals.v1.Tempid\x12 \n\x06\x64\x61toms\x18\x06 \x01(\x0b\x32\x10.annals.v1.Chunk\x12\x0f\n\x07lineage\x18\x07 \x01(\x0c\x12\x13\n\x0b\x64\x61tom_count\x18\x08 \x01(\x04\x12\x14\n\x0ctempid_count\x18\t \x01(\x04\x12\x0c\n\x04mark\x18\x0b \x01(\x06J\x04\x08\n\x10\x0bR\x08warnings*\xd4\x01\n\x0bResultShape\x12\x1c\n\x18RESULT_SHAPE_UNSPECIFIED\x10\x00\x12\x14\n\x10RESULT_SHAPE_SET\x10\x01\x12\x14\n\x10RESULT_SHAPE_BAG\x10\x02\x12\x1b\n\x17RESULT_SHAPE_COLLECTION\x10\x03\x12\x16\n\x12RESULT_SHAPE_TUPLE\x10\x04\x12\x17\n\x13RESULT_SHAPE_SCALAR\x10\x05\x12\x17\n\x13RESULT_SHAPE_DATOMS\x10\x06\x12\x14\n\x10RESULT_SHAPE_LOG\x10\x07*\x85\x01\n\rReturnKeyKind\x12\x1f\n\x1bRETURN_KEY_KIND_UNSPECIFIED\x10\x00\x12\x1b\n\x17RETURN_KEY_KIND_KEYWORD\x10\x01\x12\x1a\n\x16RETURN_KEY_KIND_STRING\x10\x02\x12\x1a\n\x16RETURN_KEY_KIND_SYMBOL\x10\x03\x42!\n\tannals.v1P\x01Z\x12\x61nnals/v1;annalsv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,40 +33,42 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'annalsdb._proto.common_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\tannals.v1P\001Z\022annals/v1;annalsv1'
-  _globals['_RESULTSHAPE']._serialized_start=2067
-  _globals['_RESULTSHAPE']._serialized_end=2279
-  _globals['_RETURNKEYKIND']._serialized_start=2282
-  _globals['_RETURNKEYKIND']._serialized_end=2415
+  _globals['_RESULTSHAPE']._serialized_start=2172
+  _globals['_RESULTSHAPE']._serialized_end=2384
+  _globals['_RETURNKEYKIND']._serialized_start=2387
+  _globals['_RETURNKEYKIND']._serialized_end=2520
   _globals['_DATABASEVALUE']._serialized_start=61
-  _globals['_DATABASEVALUE']._serialized_end=389
-  _globals['_TRANSACTIONSTATE']._serialized_start=391
-  _globals['_TRANSACTIONSTATE']._serialized_end=468
-  _globals['_TRANSACTIONDATA']._serialized_start=471
-  _globals['_TRANSACTIONDATA']._serialized_end=602
-  _globals['_ENTITYREF']._serialized_start=604
-  _globals['_ENTITYREF']._serialized_end=708
-  _globals['_LOOKUPREF']._serialized_start=710
-  _globals['_LOOKUPREF']._serialized_end=773
-  _globals['_VIEW']._serialized_start=775
-  _globals['_VIEW']._serialized_end=872
-  _globals['_TIMEPOINT']._serialized_start=874
-  _globals['_TIMEPOINT']._serialized_end=935
-  _globals['_READLEVEL']._serialized_start=938
-  _globals['_READLEVEL']._serialized_end=1082
-  _globals['_LINEARIZABLEREAD']._serialized_start=1084
-  _globals['_LINEARIZABLEREAD']._serialized_end=1102
-  _globals['_RETURNKEYS']._serialized_start=1104
-  _globals['_RETURNKEYS']._serialized_end=1171
-  _globals['_COLUMNINFO']._serialized_start=1173
-  _globals['_COLUMNINFO']._serialized_end=1213
-  _globals['_RESULTHEADER']._serialized_start=1216
-  _globals['_RESULTHEADER']._serialized_end=1468
-  _globals['_RESULTTRAILER']._serialized_start=1470
-  _globals['_RESULTTRAILER']._serialized_end=1583
-  _globals['_STREAMOPTIONS']._serialized_start=1586
-  _globals['_STREAMOPTIONS']._serialized_end=1792
-  _globals['_TEMPID']._serialized_start=1794
-  _globals['_TEMPID']._serialized_end=1832
-  _globals['_TRANSACTIONREPORT']._serialized_start=1835
-  _globals['_TRANSACTIONREPORT']._serialized_end=2064
+  _globals['_DATABASEVALUE']._serialized_end=408
+  _globals['_POSITION']._serialized_start=410
+  _globals['_POSITION']._serialized_end=466
+  _globals['_TRANSACTIONSTATE']._serialized_start=468
+  _globals['_TRANSACTIONSTATE']._serialized_end=545
+  _globals['_TRANSACTIONDATA']._serialized_start=548
+  _globals['_TRANSACTIONDATA']._serialized_end=679
+  _globals['_ENTITYREF']._serialized_start=681
+  _globals['_ENTITYREF']._serialized_end=785
+  _globals['_LOOKUPREF']._serialized_start=787
+  _globals['_LOOKUPREF']._serialized_end=850
+  _globals['_VIEW']._serialized_start=852
+  _globals['_VIEW']._serialized_end=949
+  _globals['_TIMEPOINT']._serialized_start=951
+  _globals['_TIMEPOINT']._serialized_end=1012
+  _globals['_READLEVEL']._serialized_start=1015
+  _globals['_READLEVEL']._serialized_end=1159
+  _globals['_LINEARIZABLEREAD']._serialized_start=1161
+  _globals['_LINEARIZABLEREAD']._serialized_end=1179
+  _globals['_RETURNKEYS']._serialized_start=1181
+  _globals['_RETURNKEYS']._serialized_end=1248
+  _globals['_COLUMNINFO']._serialized_start=1250
+  _globals['_COLUMNINFO']._serialized_end=1290
+  _globals['_RESULTHEADER']._serialized_start=1293
+  _globals['_RESULTHEADER']._serialized_end=1559
+  _globals['_RESULTTRAILER']._serialized_start=1561
+  _globals['_RESULTTRAILER']._serialized_end=1674
+  _globals['_STREAMOPTIONS']._serialized_start=1677
+  _globals['_STREAMOPTIONS']._serialized_end=1883
+  _globals['_TEMPID']._serialized_start=1885
+  _globals['_TEMPID']._serialized_end=1923
+  _globals['_TRANSACTIONREPORT']._serialized_start=1926
+  _globals['_TRANSACTIONREPORT']._serialized_end=2169
 # @@protoc_insertion_point(module_scope)

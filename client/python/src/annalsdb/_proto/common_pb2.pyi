@@ -39,7 +39,7 @@ RETURN_KEY_KIND_STRING: ReturnKeyKind
 RETURN_KEY_KIND_SYMBOL: ReturnKeyKind
 
 class DatabaseValue(_message.Message):
-    __slots__ = ("name", "incarnation", "view", "read_level", "with_instant_ms", "filters", "speculated", "seen_incarnation", "transaction")
+    __slots__ = ("name", "incarnation", "view", "read_level", "with_instant_ms", "filters", "speculated", "seen_incarnation", "transaction", "seen_mark")
     NAME_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
@@ -50,6 +50,7 @@ class DatabaseValue(_message.Message):
     SPECULATED_FIELD_NUMBER: _ClassVar[int]
     SEEN_INCARNATION_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    SEEN_MARK_FIELD_NUMBER: _ClassVar[int]
     name: str
     incarnation: bytes
     view: View
@@ -59,7 +60,18 @@ class DatabaseValue(_message.Message):
     speculated: _containers.RepeatedCompositeFieldContainer[TransactionData]
     seen_incarnation: bytes
     transaction: TransactionState
-    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., view: _Optional[_Union[View, _Mapping]] = ..., read_level: _Optional[_Union[ReadLevel, _Mapping]] = ..., with_instant_ms: _Optional[int] = ..., filters: _Optional[_Iterable[str]] = ..., speculated: _Optional[_Iterable[_Union[TransactionData, _Mapping]]] = ..., seen_incarnation: _Optional[bytes] = ..., transaction: _Optional[_Union[TransactionState, _Mapping]] = ..., **kwargs) -> None: ...
+    seen_mark: int
+    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., view: _Optional[_Union[View, _Mapping]] = ..., read_level: _Optional[_Union[ReadLevel, _Mapping]] = ..., with_instant_ms: _Optional[int] = ..., filters: _Optional[_Iterable[str]] = ..., speculated: _Optional[_Iterable[_Union[TransactionData, _Mapping]]] = ..., seen_incarnation: _Optional[bytes] = ..., transaction: _Optional[_Union[TransactionState, _Mapping]] = ..., seen_mark: _Optional[int] = ..., **kwargs) -> None: ...
+
+class Position(_message.Message):
+    __slots__ = ("incarnation", "t", "mark")
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    T_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
+    incarnation: bytes
+    t: int
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class TransactionState(_message.Message):
     __slots__ = ("token", "writes")
@@ -150,7 +162,7 @@ class ColumnInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
 
 class ResultHeader(_message.Message):
-    __slots__ = ("shape", "columns", "return_keys", "incarnation", "basis_t", "served_by", "cursor_id")
+    __slots__ = ("shape", "columns", "return_keys", "incarnation", "basis_t", "served_by", "cursor_id", "mark")
     SHAPE_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     RETURN_KEYS_FIELD_NUMBER: _ClassVar[int]
@@ -158,6 +170,7 @@ class ResultHeader(_message.Message):
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     SERVED_BY_FIELD_NUMBER: _ClassVar[int]
     CURSOR_ID_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     shape: ResultShape
     columns: _containers.RepeatedCompositeFieldContainer[ColumnInfo]
     return_keys: ReturnKeys
@@ -165,7 +178,8 @@ class ResultHeader(_message.Message):
     basis_t: int
     served_by: str
     cursor_id: bytes
-    def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class ResultTrailer(_message.Message):
     __slots__ = ("row_count", "elapsed_us", "basis_t", "stats", "transaction_token")
@@ -212,7 +226,7 @@ class Tempid(_message.Message):
     def __init__(self, name: _Optional[str] = ..., entity: _Optional[int] = ...) -> None: ...
 
 class TransactionReport(_message.Message):
-    __slots__ = ("incarnation", "t", "tx", "instant_ms", "tempids", "datoms", "lineage", "datom_count", "tempid_count")
+    __slots__ = ("incarnation", "t", "tx", "instant_ms", "tempids", "datoms", "lineage", "datom_count", "tempid_count", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     T_FIELD_NUMBER: _ClassVar[int]
     TX_FIELD_NUMBER: _ClassVar[int]
@@ -222,6 +236,7 @@ class TransactionReport(_message.Message):
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
     DATOM_COUNT_FIELD_NUMBER: _ClassVar[int]
     TEMPID_COUNT_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     t: int
     tx: int
@@ -231,4 +246,5 @@ class TransactionReport(_message.Message):
     lineage: bytes
     datom_count: int
     tempid_count: int
-    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., tx: _Optional[int] = ..., instant_ms: _Optional[int] = ..., tempids: _Optional[_Iterable[_Union[Tempid, _Mapping]]] = ..., datoms: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., lineage: _Optional[bytes] = ..., datom_count: _Optional[int] = ..., tempid_count: _Optional[int] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., tx: _Optional[int] = ..., instant_ms: _Optional[int] = ..., tempids: _Optional[_Iterable[_Union[Tempid, _Mapping]]] = ..., datoms: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., lineage: _Optional[bytes] = ..., datom_count: _Optional[int] = ..., tempid_count: _Optional[int] = ..., mark: _Optional[int] = ...) -> None: ...

@@ -127,11 +127,13 @@ class SyncRequest(_message.Message):
     def __init__(self, database: _Optional[str] = ..., t: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class SyncResponse(_message.Message):
-    __slots__ = ("incarnation", "t", "lineage")
+    __slots__ = ("incarnation", "t", "lineage", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     T_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     t: int
     lineage: bytes
-    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., lineage: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., t: _Optional[int] = ..., lineage: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...

@@ -134,20 +134,22 @@ class FormerIdent(_message.Message):
     def __init__(self, ident: _Optional[str] = ..., entity: _Optional[int] = ...) -> None: ...
 
 class LiveAdvance(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "instant_ms", "excised_t", "schema_on_read", "fingerprint")
+    __slots__ = ("incarnation", "basis_t", "instant_ms", "excised_t", "schema_on_read", "fingerprint", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     INSTANT_MS_FIELD_NUMBER: _ClassVar[int]
     EXCISED_T_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_ON_READ_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     instant_ms: int
     excised_t: int
     schema_on_read: bool
     fingerprint: bytes
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ..., fingerprint: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ..., fingerprint: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class LiveChange(_message.Message):
     __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token", "digest")
@@ -200,24 +202,30 @@ class LiveOutcome(_message.Message):
     def __init__(self, tx_id: _Optional[bytes] = ..., committed: _Optional[_Union[_common_pb2.TransactionReport, _Mapping]] = ..., rejected: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ...) -> None: ...
 
 class FollowRequest(_message.Message):
-    __slots__ = ("database", "after_t", "row_format")
+    __slots__ = ("database", "after_t", "row_format", "seen")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     AFTER_T_FIELD_NUMBER: _ClassVar[int]
     ROW_FORMAT_FIELD_NUMBER: _ClassVar[int]
+    SEEN_FIELD_NUMBER: _ClassVar[int]
     database: _common_pb2.DatabaseValue
     after_t: int
     row_format: int
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., after_t: _Optional[int] = ..., row_format: _Optional[int] = ...) -> None: ...
+    seen: _common_pb2.Position
+    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., after_t: _Optional[int] = ..., row_format: _Optional[int] = ..., seen: _Optional[_Union[_common_pb2.Position, _Mapping]] = ...) -> None: ...
 
 class FollowResponse(_message.Message):
-    __slots__ = ("datoms", "through_t", "incarnation")
+    __slots__ = ("datoms", "through_t", "incarnation", "mark", "marks")
     DATOMS_FIELD_NUMBER: _ClassVar[int]
     THROUGH_T_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
+    MARKS_FIELD_NUMBER: _ClassVar[int]
     datoms: _value_pb2.Chunk
     through_t: int
     incarnation: bytes
-    def __init__(self, datoms: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., through_t: _Optional[int] = ..., incarnation: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    marks: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, datoms: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., through_t: _Optional[int] = ..., incarnation: _Optional[bytes] = ..., mark: _Optional[int] = ..., marks: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ExplainSubscriptionRequest(_message.Message):
     __slots__ = ("database", "subscription")
@@ -228,13 +236,15 @@ class ExplainSubscriptionRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., subscription: _Optional[_Union[Subscription, _Mapping]] = ...) -> None: ...
 
 class ExplainSubscriptionResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "text", "data")
+    __slots__ = ("incarnation", "basis_t", "text", "data", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     text: str
     data: str
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., text: _Optional[str] = ..., data: _Optional[str] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., text: _Optional[str] = ..., data: _Optional[str] = ..., mark: _Optional[int] = ...) -> None: ...

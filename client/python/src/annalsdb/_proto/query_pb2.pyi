@@ -126,16 +126,18 @@ class ExplainRequest(_message.Message):
     def __init__(self, query: _Optional[_Union[QueryRequest, _Mapping]] = ..., analyze: _Optional[bool] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "text", "data")
+    __slots__ = ("incarnation", "basis_t", "text", "data", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     text: str
     data: str
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., text: _Optional[str] = ..., data: _Optional[str] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., text: _Optional[str] = ..., data: _Optional[str] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class PullRequest(_message.Message):
     __slots__ = ("database", "pattern", "entities", "timeout_ms", "entity_refs", "answer_bytes")
@@ -154,16 +156,18 @@ class PullRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., pattern: _Optional[str] = ..., entities: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., entity_refs: _Optional[_Iterable[_Union[_common_pb2.EntityRef, _Mapping]]] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class PullResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "values", "transaction_token")
+    __slots__ = ("incarnation", "basis_t", "values", "transaction_token", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     values: _containers.RepeatedCompositeFieldContainer[_value_pb2.Value]
     transaction_token: bytes
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class SpeculateRequest(_message.Message):
     __slots__ = ("database", "timeout_ms", "answer_bytes")
@@ -176,16 +180,18 @@ class SpeculateRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class SpeculateResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "reports", "transaction_token")
+    __slots__ = ("incarnation", "basis_t", "reports", "transaction_token", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     reports: _containers.RepeatedCompositeFieldContainer[_common_pb2.TransactionReport]
     transaction_token: bytes
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., reports: _Optional[_Iterable[_Union[_common_pb2.TransactionReport, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., reports: _Optional[_Iterable[_Union[_common_pb2.TransactionReport, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class DatomsRequest(_message.Message):
     __slots__ = ("database", "index", "mode", "components", "options", "component_values")
@@ -283,16 +289,18 @@ class EntityRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., entities: _Optional[_Iterable[str]] = ..., keys: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., entity_refs: _Optional[_Iterable[_Union[_common_pb2.EntityRef, _Mapping]]] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class EntityResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "values", "transaction_token")
+    __slots__ = ("incarnation", "basis_t", "values", "transaction_token", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     values: _containers.RepeatedCompositeFieldContainer[_value_pb2.Value]
     transaction_token: bytes
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class DbStatsRequest(_message.Message):
     __slots__ = ("database", "timeout_ms")
@@ -303,18 +311,20 @@ class DbStatsRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class DbStatsResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "datoms", "current", "attributes")
+    __slots__ = ("incarnation", "basis_t", "datoms", "current", "attributes", "mark")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     DATOMS_FIELD_NUMBER: _ClassVar[int]
     CURRENT_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     datoms: int
     current: int
     attributes: _containers.RepeatedCompositeFieldContainer[AttributeStats]
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., datoms: _Optional[int] = ..., current: _Optional[int] = ..., attributes: _Optional[_Iterable[_Union[AttributeStats, _Mapping]]] = ...) -> None: ...
+    mark: int
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., datoms: _Optional[int] = ..., current: _Optional[int] = ..., attributes: _Optional[_Iterable[_Union[AttributeStats, _Mapping]]] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class AttributeStats(_message.Message):
     __slots__ = ("ident", "datoms", "current", "entities", "values")

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/common.proto.
  */
 export const file_annals_v1_common: GenFile = /*@__PURE__*/
-  fileDesc("ChZhbm5hbHMvdjEvY29tbW9uLnByb3RvEglhbm5hbHMudjEiyAIKDURhdGFiYXNlVmFsdWUSDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDBIdCgR2aWV3GAMgASgLMg8uYW5uYWxzLnYxLlZpZXcSKAoKcmVhZF9sZXZlbBgEIAEoCzIULmFubmFscy52MS5SZWFkTGV2ZWwSDAoEd2l0aBgFIAMoCRIcCg93aXRoX2luc3RhbnRfbXMYBiABKBJIAIgBARIPCgdmaWx0ZXJzGAcgAygJEi4KCnNwZWN1bGF0ZWQYCCADKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEhgKEHNlZW5faW5jYXJuYXRpb24YCSABKAwSMAoLdHJhbnNhY3Rpb24YCiABKAsyGy5hbm5hbHMudjEuVHJhbnNhY3Rpb25TdGF0ZUISChBfd2l0aF9pbnN0YW50X21zIk0KEFRyYW5zYWN0aW9uU3RhdGUSDQoFdG9rZW4YASABKAwSKgoGd3JpdGVzGAIgAygLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YSKDAQoPVHJhbnNhY3Rpb25EYXRhEg0KA2VkbhgBIAEoCUgAEiUKBWZvcm1zGAIgASgLMhQuYW5uYWxzLnYxLlZhbHVlTGlzdEgAEjIKC3RyYW5zYWN0aW9uGAMgASgLMhsuYW5uYWxzLnYxLlRyYW5zYWN0aW9uU3RhdGVIAEIGCgRkYXRhImgKCUVudGl0eVJlZhIMCgJpZBgBIAEoBkgAEg8KBWlkZW50GAIgASgJSAASJgoGbG9va3VwGAMgASgLMhQuYW5uYWxzLnYxLkxvb2t1cFJlZkgAEg0KA2VkbhgEIAEoCUgAQgUKA3JlZiI/CglMb29rdXBSZWYSEQoJYXR0cmlidXRlGAEgASgJEh8KBXZhbHVlGAIgASgLMhAuYW5uYWxzLnYxLlZhbHVlImEKBFZpZXcSIwoFYXNfb2YYASABKAsyFC5hbm5hbHMudjEuVGltZVBvaW50EiMKBXNpbmNlGAIgASgLMhQuYW5uYWxzLnYxLlRpbWVQb2ludBIPCgdoaXN0b3J5GAMgASgIIj0KCVRpbWVQb2ludBIRCgd0X29yX3R4GAEgASgSSAASFAoKaW5zdGFudF9tcxgCIAEoEkgAQgcKBXBvaW50IpABCglSZWFkTGV2ZWwSFAoKYXRfbGVhc3RfdBgBIAEoBEgAEhMKCWV4YWN0bHlfdBgCIAEoBEgAEjMKDGxpbmVhcml6YWJsZRgDIAEoCzIbLmFubmFscy52MS5MaW5lYXJpemFibGVSZWFkSAASGgoQbWF4X3N0YWxlbmVzc19tcxgEIAEoDUgAQgcKBWxldmVsIhIKEExpbmVhcml6YWJsZVJlYWQiQwoKUmV0dXJuS2V5cxImCgRraW5kGAEgASgOMhguYW5uYWxzLnYxLlJldHVybktleUtpbmQSDQoFbmFtZXMYAiADKAkiKAoKQ29sdW1uSW5mbxIMCgRuYW1lGAEgASgJEgwKBHR5cGUYAiABKAki/AEKDFJlc3VsdEhlYWRlchIlCgVzaGFwZRgBIAEoDjIWLmFubmFscy52MS5SZXN1bHRTaGFwZRImCgdjb2x1bW5zGAIgAygLMhUuYW5uYWxzLnYxLkNvbHVtbkluZm8SKgoLcmV0dXJuX2tleXMYAyABKAsyFS5hbm5hbHMudjEuUmV0dXJuS2V5cxITCgtpbmNhcm5hdGlvbhgEIAEoDBIPCgdiYXNpc190GAUgASgEEhEKCXNlcnZlZF9ieRgGIAEoCRIRCgljdXJzb3JfaWQYByABKAxKBAgIEAlKBAgJEApSCHdhcm5pbmdzUg93YXJuaW5nX2RldGFpbHMicQoNUmVzdWx0VHJhaWxlchIRCglyb3dfY291bnQYASABKAQSEgoKZWxhcHNlZF91cxgCIAEoBBIPCgdiYXNpc190GAMgASgEEg0KBXN0YXRzGAQgASgJEhkKEXRyYW5zYWN0aW9uX3Rva2VuGAUgASgMIs4BCg1TdHJlYW1PcHRpb25zEhIKCnRpbWVvdXRfbXMYASABKA0SEwoLY2h1bmtfYnl0ZXMYAiABKA0SDgoGb2Zmc2V0GAMgASgDEhIKBWxpbWl0GAQgASgDSACIAQESEgoKd2FudF9zdGF0cxgFIAEoCBIUCgxyZXN1bWVfdG9rZW4YBiABKAwSEgoKcm93X2Zvcm1hdBgHIAEoDRIUCgxhbnN3ZXJfYnl0ZXMYCCABKA0SEgoKY2h1bmtfcm93cxgJIAEoDUIICgZfbGltaXQiJgoGVGVtcGlkEgwKBG5hbWUYASABKAkSDgoGZW50aXR5GAIgASgGIuUBChFUcmFuc2FjdGlvblJlcG9ydBITCgtpbmNhcm5hdGlvbhgBIAEoDBIJCgF0GAIgASgEEgoKAnR4GAMgASgGEhIKCmluc3RhbnRfbXMYBCABKBISIgoHdGVtcGlkcxgFIAMoCzIRLmFubmFscy52MS5UZW1waWQSIAoGZGF0b21zGAYgASgLMhAuYW5uYWxzLnYxLkNodW5rEg8KB2xpbmVhZ2UYByABKAwSEwoLZGF0b21fY291bnQYCCABKAQSFAoMdGVtcGlkX2NvdW50GAkgASgESgQIChALUgh3YXJuaW5ncyrUAQoLUmVzdWx0U2hhcGUSHAoYUkVTVUxUX1NIQVBFX1VOU1BFQ0lGSUVEEAASFAoQUkVTVUxUX1NIQVBFX1NFVBABEhQKEFJFU1VMVF9TSEFQRV9CQUcQAhIbChdSRVNVTFRfU0hBUEVfQ09MTEVDVElPThADEhYKElJFU1VMVF9TSEFQRV9UVVBMRRAEEhcKE1JFU1VMVF9TSEFQRV9TQ0FMQVIQBRIXChNSRVNVTFRfU0hBUEVfREFUT01TEAYSFAoQUkVTVUxUX1NIQVBFX0xPRxAHKoUBCg1SZXR1cm5LZXlLaW5kEh8KG1JFVFVSTl9LRVlfS0lORF9VTlNQRUNJRklFRBAAEhsKF1JFVFVSTl9LRVlfS0lORF9LRVlXT1JEEAESGgoWUkVUVVJOX0tFWV9LSU5EX1NUUklORxACEhoKFlJFVFVSTl9LRVlfS0lORF9TWU1CT0wQA0IhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_value]);
+  fileDesc("ChZhbm5hbHMvdjEvY29tbW9uLnByb3RvEglhbm5hbHMudjEi2wIKDURhdGFiYXNlVmFsdWUSDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDBIdCgR2aWV3GAMgASgLMg8uYW5uYWxzLnYxLlZpZXcSKAoKcmVhZF9sZXZlbBgEIAEoCzIULmFubmFscy52MS5SZWFkTGV2ZWwSDAoEd2l0aBgFIAMoCRIcCg93aXRoX2luc3RhbnRfbXMYBiABKBJIAIgBARIPCgdmaWx0ZXJzGAcgAygJEi4KCnNwZWN1bGF0ZWQYCCADKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEhgKEHNlZW5faW5jYXJuYXRpb24YCSABKAwSMAoLdHJhbnNhY3Rpb24YCiABKAsyGy5hbm5hbHMudjEuVHJhbnNhY3Rpb25TdGF0ZRIRCglzZWVuX21hcmsYCyABKAZCEgoQX3dpdGhfaW5zdGFudF9tcyI4CghQb3NpdGlvbhITCgtpbmNhcm5hdGlvbhgBIAEoDBIJCgF0GAIgASgEEgwKBG1hcmsYAyABKAYiTQoQVHJhbnNhY3Rpb25TdGF0ZRINCgV0b2tlbhgBIAEoDBIqCgZ3cml0ZXMYAiADKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhIoMBCg9UcmFuc2FjdGlvbkRhdGESDQoDZWRuGAEgASgJSAASJQoFZm9ybXMYAiABKAsyFC5hbm5hbHMudjEuVmFsdWVMaXN0SAASMgoLdHJhbnNhY3Rpb24YAyABKAsyGy5hbm5hbHMudjEuVHJhbnNhY3Rpb25TdGF0ZUgAQgYKBGRhdGEiaAoJRW50aXR5UmVmEgwKAmlkGAEgASgGSAASDwoFaWRlbnQYAiABKAlIABImCgZsb29rdXAYAyABKAsyFC5hbm5hbHMudjEuTG9va3VwUmVmSAASDQoDZWRuGAQgASgJSABCBQoDcmVmIj8KCUxvb2t1cFJlZhIRCglhdHRyaWJ1dGUYASABKAkSHwoFdmFsdWUYAiABKAsyEC5hbm5hbHMudjEuVmFsdWUiYQoEVmlldxIjCgVhc19vZhgBIAEoCzIULmFubmFscy52MS5UaW1lUG9pbnQSIwoFc2luY2UYAiABKAsyFC5hbm5hbHMudjEuVGltZVBvaW50Eg8KB2hpc3RvcnkYAyABKAgiPQoJVGltZVBvaW50EhEKB3Rfb3JfdHgYASABKBJIABIUCgppbnN0YW50X21zGAIgASgSSABCBwoFcG9pbnQikAEKCVJlYWRMZXZlbBIUCgphdF9sZWFzdF90GAEgASgESAASEwoJZXhhY3RseV90GAIgASgESAASMwoMbGluZWFyaXphYmxlGAMgASgLMhsuYW5uYWxzLnYxLkxpbmVhcml6YWJsZVJlYWRIABIaChBtYXhfc3RhbGVuZXNzX21zGAQgASgNSABCBwoFbGV2ZWwiEgoQTGluZWFyaXphYmxlUmVhZCJDCgpSZXR1cm5LZXlzEiYKBGtpbmQYASABKA4yGC5hbm5hbHMudjEuUmV0dXJuS2V5S2luZBINCgVuYW1lcxgCIAMoCSIoCgpDb2x1bW5JbmZvEgwKBG5hbWUYASABKAkSDAoEdHlwZRgCIAEoCSKKAgoMUmVzdWx0SGVhZGVyEiUKBXNoYXBlGAEgASgOMhYuYW5uYWxzLnYxLlJlc3VsdFNoYXBlEiYKB2NvbHVtbnMYAiADKAsyFS5hbm5hbHMudjEuQ29sdW1uSW5mbxIqCgtyZXR1cm5fa2V5cxgDIAEoCzIVLmFubmFscy52MS5SZXR1cm5LZXlzEhMKC2luY2FybmF0aW9uGAQgASgMEg8KB2Jhc2lzX3QYBSABKAQSEQoJc2VydmVkX2J5GAYgASgJEhEKCWN1cnNvcl9pZBgHIAEoDBIMCgRtYXJrGAogASgGSgQICBAJSgQICRAKUgh3YXJuaW5nc1IPd2FybmluZ19kZXRhaWxzInEKDVJlc3VsdFRyYWlsZXISEQoJcm93X2NvdW50GAEgASgEEhIKCmVsYXBzZWRfdXMYAiABKAQSDwoHYmFzaXNfdBgDIAEoBBINCgVzdGF0cxgEIAEoCRIZChF0cmFuc2FjdGlvbl90b2tlbhgFIAEoDCLOAQoNU3RyZWFtT3B0aW9ucxISCgp0aW1lb3V0X21zGAEgASgNEhMKC2NodW5rX2J5dGVzGAIgASgNEg4KBm9mZnNldBgDIAEoAxISCgVsaW1pdBgEIAEoA0gAiAEBEhIKCndhbnRfc3RhdHMYBSABKAgSFAoMcmVzdW1lX3Rva2VuGAYgASgMEhIKCnJvd19mb3JtYXQYByABKA0SFAoMYW5zd2VyX2J5dGVzGAggASgNEhIKCmNodW5rX3Jvd3MYCSABKA1CCAoGX2xpbWl0IiYKBlRlbXBpZBIMCgRuYW1lGAEgASgJEg4KBmVudGl0eRgCIAEoBiLzAQoRVHJhbnNhY3Rpb25SZXBvcnQSEwoLaW5jYXJuYXRpb24YASABKAwSCQoBdBgCIAEoBBIKCgJ0eBgDIAEoBhISCgppbnN0YW50X21zGAQgASgSEiIKB3RlbXBpZHMYBSADKAsyES5hbm5hbHMudjEuVGVtcGlkEiAKBmRhdG9tcxgGIAEoCzIQLmFubmFscy52MS5DaHVuaxIPCgdsaW5lYWdlGAcgASgMEhMKC2RhdG9tX2NvdW50GAggASgEEhQKDHRlbXBpZF9jb3VudBgJIAEoBBIMCgRtYXJrGAsgASgGSgQIChALUgh3YXJuaW5ncyrUAQoLUmVzdWx0U2hhcGUSHAoYUkVTVUxUX1NIQVBFX1VOU1BFQ0lGSUVEEAASFAoQUkVTVUxUX1NIQVBFX1NFVBABEhQKEFJFU1VMVF9TSEFQRV9CQUcQAhIbChdSRVNVTFRfU0hBUEVfQ09MTEVDVElPThADEhYKElJFU1VMVF9TSEFQRV9UVVBMRRAEEhcKE1JFU1VMVF9TSEFQRV9TQ0FMQVIQBRIXChNSRVNVTFRfU0hBUEVfREFUT01TEAYSFAoQUkVTVUxUX1NIQVBFX0xPRxAHKoUBCg1SZXR1cm5LZXlLaW5kEh8KG1JFVFVSTl9LRVlfS0lORF9VTlNQRUNJRklFRBAAEhsKF1JFVFVSTl9LRVlfS0lORF9LRVlXT1JEEAESGgoWUkVUVVJOX0tFWV9LSU5EX1NUUklORxACEhoKFlJFVFVSTl9LRVlfS0lORF9TWU1CT0wQA0IhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_value]);
 
 /**
  * Selects a database value: a database, the required freshness, optional speculative transactions, a view and filters.
@@ -82,8 +82,9 @@ export type DatabaseValue = Message<"annals.v1.DatabaseValue"> & {
   speculated: TransactionData[];
 
   /**
-   * The incarnation (16 bytes) that `at_least_t` refers to. If the name now belongs to another incarnation, the server
-   * reads that incarnation, including every transaction acknowledged before the call.
+   * The incarnation (16 bytes) in which the client has seen `at_least_t`. With `seen_mark`, they form a `Position`. If
+   * the database no longer has it, the server reads the current state, including every transaction acknowledged before
+   * the call. The basis of the response can then be less than `at_least_t`.
    *
    * @generated from field: bytes seen_incarnation = 9;
    */
@@ -97,6 +98,14 @@ export type DatabaseValue = Message<"annals.v1.DatabaseValue"> & {
    * @generated from field: annals.v1.TransactionState transaction = 10;
    */
   transaction?: TransactionState | undefined;
+
+  /**
+   * The `Position.mark` of `at_least_t` or `exactly_t`, if known. A read at `exactly_t` fails with DIVERGED if that t
+   * now belongs to another transaction.
+   *
+   * @generated from field: fixed64 seen_mark = 11;
+   */
+  seenMark: bigint;
 };
 
 /**
@@ -105,6 +114,41 @@ export type DatabaseValue = Message<"annals.v1.DatabaseValue"> & {
  */
 export const DatabaseValueSchema: GenMessage<DatabaseValue> = /*@__PURE__*/
   messageDesc(file_annals_v1_common, 0);
+
+/**
+ * A committed state of a database, and the history that led to it. After a restore or a rollback, the same t can belong
+ * to another transaction. See docs/design/positions.md.
+ *
+ * @generated from message annals.v1.Position
+ */
+export type Position = Message<"annals.v1.Position"> & {
+  /**
+   * The incarnation of the database (16 bytes).
+   *
+   * @generated from field: bytes incarnation = 1;
+   */
+  incarnation: Uint8Array;
+
+  /**
+   * @generated from field: uint64 t = 2;
+   */
+  t: bigint;
+
+  /**
+   * Distinguishes the transaction at `t` from those of other histories. Only a server can compare two marks. If 0, the
+   * mark is unknown, and any transaction matches.
+   *
+   * @generated from field: fixed64 mark = 3;
+   */
+  mark: bigint;
+};
+
+/**
+ * Describes the message annals.v1.Position.
+ * Use `create(PositionSchema)` to create a new message.
+ */
+export const PositionSchema: GenMessage<Position> = /*@__PURE__*/
+  messageDesc(file_annals_v1_common, 1);
 
 /**
  * A serializable transaction in progress. See docs/design/serializable.md.
@@ -133,7 +177,7 @@ export type TransactionState = Message<"annals.v1.TransactionState"> & {
  * Use `create(TransactionStateSchema)` to create a new message.
  */
 export const TransactionStateSchema: GenMessage<TransactionState> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 1);
+  messageDesc(file_annals_v1_common, 2);
 
 /**
  * The data of one transaction.
@@ -178,7 +222,7 @@ export type TransactionData = Message<"annals.v1.TransactionData"> & {
  * Use `create(TransactionDataSchema)` to create a new message.
  */
 export const TransactionDataSchema: GenMessage<TransactionData> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 2);
+  messageDesc(file_annals_v1_common, 3);
 
 /**
  * Identifies an entity.
@@ -227,7 +271,7 @@ export type EntityRef = Message<"annals.v1.EntityRef"> & {
  * Use `create(EntityRefSchema)` to create a new message.
  */
 export const EntityRefSchema: GenMessage<EntityRef> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 3);
+  messageDesc(file_annals_v1_common, 4);
 
 /**
  * Identifies an entity by the value of a unique attribute.
@@ -253,7 +297,7 @@ export type LookupRef = Message<"annals.v1.LookupRef"> & {
  * Use `create(LookupRefSchema)` to create a new message.
  */
 export const LookupRefSchema: GenMessage<LookupRef> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 4);
+  messageDesc(file_annals_v1_common, 5);
 
 /**
  * A time view of a database. The fields that are set apply in the order `as_of`, `since`, `history`.
@@ -282,7 +326,7 @@ export type View = Message<"annals.v1.View"> & {
  * Use `create(ViewSchema)` to create a new message.
  */
 export const ViewSchema: GenMessage<View> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 5);
+  messageDesc(file_annals_v1_common, 6);
 
 /**
  * A point in the history of a database.
@@ -317,7 +361,7 @@ export type TimePoint = Message<"annals.v1.TimePoint"> & {
  * Use `create(TimePointSchema)` to create a new message.
  */
 export const TimePointSchema: GenMessage<TimePoint> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 6);
+  messageDesc(file_annals_v1_common, 7);
 
 /**
  * The required freshness of a read. If no level is set, the peer uses the latest basis that it has.
@@ -369,7 +413,7 @@ export type ReadLevel = Message<"annals.v1.ReadLevel"> & {
  * Use `create(ReadLevelSchema)` to create a new message.
  */
 export const ReadLevelSchema: GenMessage<ReadLevel> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 7);
+  messageDesc(file_annals_v1_common, 8);
 
 /**
  * @generated from message annals.v1.LinearizableRead
@@ -382,7 +426,7 @@ export type LinearizableRead = Message<"annals.v1.LinearizableRead"> & {
  * Use `create(LinearizableReadSchema)` to create a new message.
  */
 export const LinearizableReadSchema: GenMessage<LinearizableRead> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 8);
+  messageDesc(file_annals_v1_common, 9);
 
 /**
  * The keys from `:keys`, `:strs` or `:syms`. Each row represents a map with one key per column.
@@ -406,7 +450,7 @@ export type ReturnKeys = Message<"annals.v1.ReturnKeys"> & {
  * Use `create(ReturnKeysSchema)` to create a new message.
  */
 export const ReturnKeysSchema: GenMessage<ReturnKeys> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 9);
+  messageDesc(file_annals_v1_common, 10);
 
 /**
  * Describes one column of a result.
@@ -435,7 +479,7 @@ export type ColumnInfo = Message<"annals.v1.ColumnInfo"> & {
  * Use `create(ColumnInfoSchema)` to create a new message.
  */
 export const ColumnInfoSchema: GenMessage<ColumnInfo> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 10);
+  messageDesc(file_annals_v1_common, 11);
 
 /**
  * The first message of every result.
@@ -485,6 +529,13 @@ export type ResultHeader = Message<"annals.v1.ResultHeader"> & {
    * @generated from field: bytes cursor_id = 7;
    */
   cursorId: Uint8Array;
+
+  /**
+   * The `Position.mark` of `basis_t`.
+   *
+   * @generated from field: fixed64 mark = 10;
+   */
+  mark: bigint;
 };
 
 /**
@@ -492,7 +543,7 @@ export type ResultHeader = Message<"annals.v1.ResultHeader"> & {
  * Use `create(ResultHeaderSchema)` to create a new message.
  */
 export const ResultHeaderSchema: GenMessage<ResultHeader> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 11);
+  messageDesc(file_annals_v1_common, 12);
 
 /**
  * The last message of every result.
@@ -538,7 +589,7 @@ export type ResultTrailer = Message<"annals.v1.ResultTrailer"> & {
  * Use `create(ResultTrailerSchema)` to create a new message.
  */
 export const ResultTrailerSchema: GenMessage<ResultTrailer> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 12);
+  messageDesc(file_annals_v1_common, 13);
 
 /**
  * Options common to all streamed results.
@@ -621,7 +672,7 @@ export type StreamOptions = Message<"annals.v1.StreamOptions"> & {
  * Use `create(StreamOptionsSchema)` to create a new message.
  */
 export const StreamOptionsSchema: GenMessage<StreamOptions> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 13);
+  messageDesc(file_annals_v1_common, 14);
 
 /**
  * A tempid from the request, and the entity id that it resolved to.
@@ -645,7 +696,7 @@ export type Tempid = Message<"annals.v1.Tempid"> & {
  * Use `create(TempidSchema)` to create a new message.
  */
 export const TempidSchema: GenMessage<Tempid> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 14);
+  messageDesc(file_annals_v1_common, 15);
 
 /**
  * The result of a transaction.
@@ -716,6 +767,13 @@ export type TransactionReport = Message<"annals.v1.TransactionReport"> & {
    * @generated from field: uint64 tempid_count = 9;
    */
   tempidCount: bigint;
+
+  /**
+   * The `Position.mark` of `t`.
+   *
+   * @generated from field: fixed64 mark = 11;
+   */
+  mark: bigint;
 };
 
 /**
@@ -723,7 +781,7 @@ export type TransactionReport = Message<"annals.v1.TransactionReport"> & {
  * Use `create(TransactionReportSchema)` to create a new message.
  */
 export const TransactionReportSchema: GenMessage<TransactionReport> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 15);
+  messageDesc(file_annals_v1_common, 16);
 
 /**
  * The shape of a result.

@@ -6,7 +6,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { DatabaseValue, EntityRef, ResultHeader, TransactionData, TransactionReport } from "./common_pb.js";
+import type { DatabaseValue, EntityRef, Position, ResultHeader, TransactionData, TransactionReport } from "./common_pb.js";
 import { file_annals_v1_common } from "./common_pb.js";
 import type { QueryInput } from "./query_pb.js";
 import { file_annals_v1_query } from "./query_pb.js";
@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/live.proto.
  */
 export const file_annals_v1_live: GenFile = /*@__PURE__*/
-  fileDesc("ChRhbm5hbHMvdjEvbGl2ZS5wcm90bxIJYW5uYWxzLnYxIsYBCgtMaXZlUmVxdWVzdBINCgV0b2tlbhgBIAEoCRIhCgRvcGVuGAIgASgLMhMuYW5uYWxzLnYxLkxpdmVPcGVuEhMKC3Vuc3Vic2NyaWJlGAMgAygEEioKCXN1YnNjcmliZRgEIAMoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24SMAoMdHJhbnNhY3Rpb25zGAUgAygLMhouYW5uYWxzLnYxLkxpdmVUcmFuc2FjdGlvbhISCgphdF9sZWFzdF90GAYgASgEIrIBCghMaXZlT3BlbhIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEhcKD21pbl9pbnRlcnZhbF9tcxgCIAEoDRISCgpyb3dfZm9ybWF0GAMgASgNEhMKC2Zvcl9yZXBsaWNhGAQgASgIEiUKBHNlZW4YBSABKAsyFy5hbm5hbHMudjEuSGlzdG9yeVBvaW50EhEKCWZyYWdtZW50cxgGIAEoCCJCCgxIaXN0b3J5UG9pbnQSCQoBdBgBIAEoBBISCgppbnN0YW50X21zGAIgASgSEhMKC2ZpbmdlcnByaW50GAMgASgMIq4BCgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSJQoFcXVlcnkYAiABKAsyFC5hbm5hbHMudjEuTGl2ZVF1ZXJ5SAASIwoEcHVsbBgDIAEoCzITLmFubmFscy52MS5MaXZlUHVsbEgAEiUKBXNjb3BlGAQgASgLMhQuYW5uYWxzLnYxLkxpdmVTY29wZUgAEhQKDHJlc3VtZV90b2tlbhgFIAEoDEIJCgdzdWJqZWN0IkEKCUxpdmVRdWVyeRINCgVxdWVyeRgBIAEoCRIlCgZpbnB1dHMYAiADKAsyFS5hbm5hbHMudjEuUXVlcnlJbnB1dCJDCghMaXZlUHVsbBIPCgdwYXR0ZXJuGAEgASgJEiYKCGVudGl0aWVzGAIgAygLMhQuYW5uYWxzLnYxLkVudGl0eVJlZiJSCglMaXZlU2NvcGUSDQoFcXVlcnkYASABKAkSJQoGaW5wdXRzGAIgAygLMhUuYW5uYWxzLnYxLlF1ZXJ5SW5wdXQSDwoHcGF0dGVybhgDIAEoCSKEAQoPTGl2ZVRyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgMEigKBGRhdGEYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEg4KBnJlc2VudBgDIAEoCBIoCgdtYWRlX29uGAQgAygLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludCLaAQoMTGl2ZVJlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5hbm5hbHMudjEuTGl2ZUNoYW5nZRIoCghvdXRjb21lcxgCIAMoCzIWLmFubmFscy52MS5MaXZlT3V0Y29tZRInCgdhZHZhbmNlGAMgASgLMhYuYW5uYWxzLnYxLkxpdmVBZHZhbmNlEg0KBWVycm9yGAQgASgMEi4KDWZvcm1lcl9pZGVudHMYBSABKAsyFy5hbm5hbHMudjEuRm9ybWVySWRlbnRzEhAKCGZyYWdtZW50GAYgASgMIjYKDEZvcm1lcklkZW50cxImCgZpZGVudHMYASADKAsyFi5hbm5hbHMudjEuRm9ybWVySWRlbnQiLAoLRm9ybWVySWRlbnQSDQoFaWRlbnQYASABKAkSDgoGZW50aXR5GAIgASgGIocBCgtMaXZlQWR2YW5jZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEhIKCmluc3RhbnRfbXMYAyABKBISEQoJZXhjaXNlZF90GAQgASgEEhYKDnNjaGVtYV9vbl9yZWFkGAUgASgIEhMKC2ZpbmdlcnByaW50GAYgASgMIr8CCgpMaXZlQ2hhbmdlEgoKAmlkGAEgASgEEg0KBXJlc2V0GAIgASgIEicKBmhlYWRlchgDIAEoCzIXLmFubmFscy52MS5SZXN1bHRIZWFkZXISIgoHc3BsaWNlcxgEIAMoCzIRLmFubmFscy52MS5TcGxpY2USHgoEcm93cxgFIAEoCzIQLmFubmFscy52MS5DaHVuaxIMCgRsZWZ0GAYgAygGEiMKCXJldHJhY3RlZBgHIAEoCzIQLmFubmFscy52MS5DaHVuaxIiCghhc3NlcnRlZBgIIAEoCzIQLmFubmFscy52MS5DaHVuaxINCgVlcnJvchgJIAEoDBINCgVlbmRlZBgKIAEoCBIUCgxyZXN1bWVfdG9rZW4YCyABKAwSDgoGZGlnZXN0GAwgASgMSgQIDRAOUgh3YXJuaW5ncyI3CgZTcGxpY2USCgoCYXQYASABKA0SDwoHcmVtb3ZlZBgCIAEoDRIQCghpbnNlcnRlZBgDIAEoDSKDAQoLTGl2ZU91dGNvbWUSDQoFdHhfaWQYASABKAwSMQoJY29tbWl0dGVkGAIgASgLMhwuYW5uYWxzLnYxLlRyYW5zYWN0aW9uUmVwb3J0SAASEgoIcmVqZWN0ZWQYAyABKAxIABITCgtmaW5nZXJwcmludBgEIAEoDEIJCgdvdXRjb21lInEKDUZvbGxvd1JlcXVlc3QSKgoIZGF0YWJhc2UYASABKAsyGC5hbm5hbHMudjEuRGF0YWJhc2VWYWx1ZRIUCgdhZnRlcl90GAIgASgESACIAQESEgoKcm93X2Zvcm1hdBgDIAEoDUIKCghfYWZ0ZXJfdCJaCg5Gb2xsb3dSZXNwb25zZRIgCgZkYXRvbXMYASABKAsyEC5hbm5hbHMudjEuQ2h1bmsSEQoJdGhyb3VnaF90GAIgASgEEhMKC2luY2FybmF0aW9uGAMgASgMIncKGkV4cGxhaW5TdWJzY3JpcHRpb25SZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSLQoMc3Vic2NyaXB0aW9uGAIgASgLMhcuYW5uYWxzLnYxLlN1YnNjcmlwdGlvbiJfChtFeHBsYWluU3Vic2NyaXB0aW9uUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSDwoHYmFzaXNfdBgCIAEoBBIMCgR0ZXh0GAMgASgJEgwKBGRhdGEYBCABKAky8QEKC0xpdmVTZXJ2aWNlEjsKBExpdmUSFi5hbm5hbHMudjEuTGl2ZVJlcXVlc3QaFy5hbm5hbHMudjEuTGl2ZVJlc3BvbnNlKAEwARI/CgZGb2xsb3cSGC5hbm5hbHMudjEuRm9sbG93UmVxdWVzdBoZLmFubmFscy52MS5Gb2xsb3dSZXNwb25zZTABEmQKE0V4cGxhaW5TdWJzY3JpcHRpb24SJS5hbm5hbHMudjEuRXhwbGFpblN1YnNjcmlwdGlvblJlcXVlc3QaJi5hbm5hbHMudjEuRXhwbGFpblN1YnNjcmlwdGlvblJlc3BvbnNlQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw", [file_annals_v1_common, file_annals_v1_query, file_annals_v1_value]);
+  fileDesc("ChRhbm5hbHMvdjEvbGl2ZS5wcm90bxIJYW5uYWxzLnYxIsYBCgtMaXZlUmVxdWVzdBINCgV0b2tlbhgBIAEoCRIhCgRvcGVuGAIgASgLMhMuYW5uYWxzLnYxLkxpdmVPcGVuEhMKC3Vuc3Vic2NyaWJlGAMgAygEEioKCXN1YnNjcmliZRgEIAMoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24SMAoMdHJhbnNhY3Rpb25zGAUgAygLMhouYW5uYWxzLnYxLkxpdmVUcmFuc2FjdGlvbhISCgphdF9sZWFzdF90GAYgASgEIrIBCghMaXZlT3BlbhIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEhcKD21pbl9pbnRlcnZhbF9tcxgCIAEoDRISCgpyb3dfZm9ybWF0GAMgASgNEhMKC2Zvcl9yZXBsaWNhGAQgASgIEiUKBHNlZW4YBSABKAsyFy5hbm5hbHMudjEuSGlzdG9yeVBvaW50EhEKCWZyYWdtZW50cxgGIAEoCCJCCgxIaXN0b3J5UG9pbnQSCQoBdBgBIAEoBBISCgppbnN0YW50X21zGAIgASgSEhMKC2ZpbmdlcnByaW50GAMgASgMIq4BCgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSJQoFcXVlcnkYAiABKAsyFC5hbm5hbHMudjEuTGl2ZVF1ZXJ5SAASIwoEcHVsbBgDIAEoCzITLmFubmFscy52MS5MaXZlUHVsbEgAEiUKBXNjb3BlGAQgASgLMhQuYW5uYWxzLnYxLkxpdmVTY29wZUgAEhQKDHJlc3VtZV90b2tlbhgFIAEoDEIJCgdzdWJqZWN0IkEKCUxpdmVRdWVyeRINCgVxdWVyeRgBIAEoCRIlCgZpbnB1dHMYAiADKAsyFS5hbm5hbHMudjEuUXVlcnlJbnB1dCJDCghMaXZlUHVsbBIPCgdwYXR0ZXJuGAEgASgJEiYKCGVudGl0aWVzGAIgAygLMhQuYW5uYWxzLnYxLkVudGl0eVJlZiJSCglMaXZlU2NvcGUSDQoFcXVlcnkYASABKAkSJQoGaW5wdXRzGAIgAygLMhUuYW5uYWxzLnYxLlF1ZXJ5SW5wdXQSDwoHcGF0dGVybhgDIAEoCSKEAQoPTGl2ZVRyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgMEigKBGRhdGEYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEg4KBnJlc2VudBgDIAEoCBIoCgdtYWRlX29uGAQgAygLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludCLaAQoMTGl2ZVJlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5hbm5hbHMudjEuTGl2ZUNoYW5nZRIoCghvdXRjb21lcxgCIAMoCzIWLmFubmFscy52MS5MaXZlT3V0Y29tZRInCgdhZHZhbmNlGAMgASgLMhYuYW5uYWxzLnYxLkxpdmVBZHZhbmNlEg0KBWVycm9yGAQgASgMEi4KDWZvcm1lcl9pZGVudHMYBSABKAsyFy5hbm5hbHMudjEuRm9ybWVySWRlbnRzEhAKCGZyYWdtZW50GAYgASgMIjYKDEZvcm1lcklkZW50cxImCgZpZGVudHMYASADKAsyFi5hbm5hbHMudjEuRm9ybWVySWRlbnQiLAoLRm9ybWVySWRlbnQSDQoFaWRlbnQYASABKAkSDgoGZW50aXR5GAIgASgGIpUBCgtMaXZlQWR2YW5jZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEhIKCmluc3RhbnRfbXMYAyABKBISEQoJZXhjaXNlZF90GAQgASgEEhYKDnNjaGVtYV9vbl9yZWFkGAUgASgIEhMKC2ZpbmdlcnByaW50GAYgASgMEgwKBG1hcmsYByABKAYivwIKCkxpdmVDaGFuZ2USCgoCaWQYASABKAQSDQoFcmVzZXQYAiABKAgSJwoGaGVhZGVyGAMgASgLMhcuYW5uYWxzLnYxLlJlc3VsdEhlYWRlchIiCgdzcGxpY2VzGAQgAygLMhEuYW5uYWxzLnYxLlNwbGljZRIeCgRyb3dzGAUgASgLMhAuYW5uYWxzLnYxLkNodW5rEgwKBGxlZnQYBiADKAYSIwoJcmV0cmFjdGVkGAcgASgLMhAuYW5uYWxzLnYxLkNodW5rEiIKCGFzc2VydGVkGAggASgLMhAuYW5uYWxzLnYxLkNodW5rEg0KBWVycm9yGAkgASgMEg0KBWVuZGVkGAogASgIEhQKDHJlc3VtZV90b2tlbhgLIAEoDBIOCgZkaWdlc3QYDCABKAxKBAgNEA5SCHdhcm5pbmdzIjcKBlNwbGljZRIKCgJhdBgBIAEoDRIPCgdyZW1vdmVkGAIgASgNEhAKCGluc2VydGVkGAMgASgNIoMBCgtMaXZlT3V0Y29tZRINCgV0eF9pZBgBIAEoDBIxCgljb21taXR0ZWQYAiABKAsyHC5hbm5hbHMudjEuVHJhbnNhY3Rpb25SZXBvcnRIABISCghyZWplY3RlZBgDIAEoDEgAEhMKC2ZpbmdlcnByaW50GAQgASgMQgkKB291dGNvbWUilAEKDUZvbGxvd1JlcXVlc3QSKgoIZGF0YWJhc2UYASABKAsyGC5hbm5hbHMudjEuRGF0YWJhc2VWYWx1ZRIUCgdhZnRlcl90GAIgASgESACIAQESEgoKcm93X2Zvcm1hdBgDIAEoDRIhCgRzZWVuGAQgASgLMhMuYW5uYWxzLnYxLlBvc2l0aW9uQgoKCF9hZnRlcl90IncKDkZvbGxvd1Jlc3BvbnNlEiAKBmRhdG9tcxgBIAEoCzIQLmFubmFscy52MS5DaHVuaxIRCgl0aHJvdWdoX3QYAiABKAQSEwoLaW5jYXJuYXRpb24YAyABKAwSDAoEbWFyaxgEIAEoBhINCgVtYXJrcxgFIAMoBiJ3ChpFeHBsYWluU3Vic2NyaXB0aW9uUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEi0KDHN1YnNjcmlwdGlvbhgCIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24ibQobRXhwbGFpblN1YnNjcmlwdGlvblJlc3BvbnNlEhMKC2luY2FybmF0aW9uGAEgASgMEg8KB2Jhc2lzX3QYAiABKAQSDAoEdGV4dBgDIAEoCRIMCgRkYXRhGAQgASgJEgwKBG1hcmsYBSABKAYy8QEKC0xpdmVTZXJ2aWNlEjsKBExpdmUSFi5hbm5hbHMudjEuTGl2ZVJlcXVlc3QaFy5hbm5hbHMudjEuTGl2ZVJlc3BvbnNlKAEwARI/CgZGb2xsb3cSGC5hbm5hbHMudjEuRm9sbG93UmVxdWVzdBoZLmFubmFscy52MS5Gb2xsb3dSZXNwb25zZTABEmQKE0V4cGxhaW5TdWJzY3JpcHRpb24SJS5hbm5hbHMudjEuRXhwbGFpblN1YnNjcmlwdGlvblJlcXVlc3QaJi5hbm5hbHMudjEuRXhwbGFpblN1YnNjcmlwdGlvblJlc3BvbnNlQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw", [file_annals_v1_common, file_annals_v1_query, file_annals_v1_value]);
 
 /**
  * Commands for a live stream. They are processed in the order of their fields. All subscriptions of one request get
@@ -86,8 +86,9 @@ export const LiveRequestSchema: GenMessage<LiveRequest> = /*@__PURE__*/
 export type LiveOpen = Message<"annals.v1.LiveOpen"> & {
   /**
    * The database. Its view and filters apply to all subscriptions, and its read level to the first update. `exactly_t`
-   * and speculative transactions are invalid. A client that reconnects sets `incarnation` and `at_least_t` from the
-   * last update, so that its basis never goes back.
+   * and speculative transactions are invalid. At the level `linearizable`, that also holds for the first change of
+   * each later subscription. At another level, a client that reconnects sets `seen_incarnation`, `at_least_t` and
+   * `seen_mark` from the last update, so that its basis goes back only after a restore or a rollback.
    *
    * @generated from field: annals.v1.DatabaseValue database = 1;
    */
@@ -478,7 +479,7 @@ export type LiveAdvance = Message<"annals.v1.LiveAdvance"> & {
   incarnation: Uint8Array;
 
   /**
-   * The basis t of all subscriptions. It never decreases.
+   * The basis t of all subscriptions. It never decreases within a call.
    *
    * @generated from field: uint64 basis_t = 2;
    */
@@ -511,6 +512,13 @@ export type LiveAdvance = Message<"annals.v1.LiveAdvance"> & {
    * @generated from field: bytes fingerprint = 6;
    */
   fingerprint: Uint8Array;
+
+  /**
+   * The `Position.mark` of `basis_t`.
+   *
+   * @generated from field: fixed64 mark = 7;
+   */
+  mark: bigint;
 };
 
 /**
@@ -730,6 +738,13 @@ export type FollowRequest = Message<"annals.v1.FollowRequest"> & {
    * @generated from field: uint32 row_format = 3;
    */
   rowFormat: number;
+
+  /**
+   * If set, the stream fails with DIVERGED unless the database has this position. It is usually that of `after_t`.
+   *
+   * @generated from field: annals.v1.Position seen = 4;
+   */
+  seen?: Position | undefined;
 };
 
 /**
@@ -755,7 +770,7 @@ export type FollowResponse = Message<"annals.v1.FollowResponse"> & {
 
   /**
    * All transactions up to this t have been sent completely. To resume, discard the datoms with a greater t, and pass
-   * it as `after_t`, together with the incarnation.
+   * it as `after_t`, and its position as `seen`.
    *
    * @generated from field: uint64 through_t = 2;
    */
@@ -767,6 +782,20 @@ export type FollowResponse = Message<"annals.v1.FollowResponse"> & {
    * @generated from field: bytes incarnation = 3;
    */
   incarnation: Uint8Array;
+
+  /**
+   * The `Position.mark` of `through_t`.
+   *
+   * @generated from field: fixed64 mark = 4;
+   */
+  mark: bigint;
+
+  /**
+   * The `Position.mark` of each distinct t in `datoms`, in order.
+   *
+   * @generated from field: repeated fixed64 marks = 5;
+   */
+  marks: bigint[];
 };
 
 /**
@@ -831,6 +860,13 @@ export type ExplainSubscriptionResponse = Message<"annals.v1.ExplainSubscription
    * @generated from field: string data = 4;
    */
   data: string;
+
+  /**
+   * The `Position.mark` of `basis_t`.
+   *
+   * @generated from field: fixed64 mark = 5;
+   */
+  mark: bigint;
 };
 
 /**
@@ -865,7 +901,8 @@ export const LiveService: GenService<{
     output: typeof LiveResponseSchema;
   },
   /**
-   * Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced.
+   * Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced. The call
+   * fails with DIVERGED if a transaction that it has covered is lost in a rollback.
    *
    * @generated from rpc annals.v1.LiveService.Follow
    */
