@@ -386,7 +386,7 @@ func (c *call) retry(cause error, sent bool) error {
 	case c.pool.closed.Load():
 		return newError(KindInterrupted, Cancelled, "the client is closed")
 	case lost && sent && !now.Before(c.deadline):
-		return interrupted(context.DeadlineExceeded)
+		return c.timedOut()
 	case lost && !sent && e.Code != Unreachable:
 		e = unreachable(e.Message)
 	}
@@ -404,9 +404,18 @@ func (c *call) retry(cause error, sent bool) error {
 	case time.Now().Before(c.deadline):
 		return nil
 	case e.Kind == KindInterrupted:
-		return interrupted(context.DeadlineExceeded)
+		return c.timedOut()
 	}
 	e.cause = context.DeadlineExceeded
+	return e
+}
+
+// timedOut returns the error of a call that got no response. A server may have been waiting for the transactors.
+func (c *call) timedOut() *Error {
+	e := interrupted(context.DeadlineExceeded)
+	if c.ticket.isRead {
+		e.Hint = "increase the timeout; if the transactors have no majority, the read level ReadSession reads possibly stale data"
+	}
 	return e
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,17 +18,9 @@ type Client struct {
 	timeout time.Duration
 	level   ReadLevel
 
-	mutex sync.Mutex
-	seen  map[string]basis // by database name; reads ask for at least this
-
+	seen       observations
 	changed    atomic.Pointer[string] // the database that was last created or deleted
 	unknownIDs unknownIDs
-}
-
-// A basis is a t of one incarnation of a database.
-type basis struct {
-	incarnation []byte
-	t           uint64
 }
 
 // An Option configures [Connect].
@@ -90,7 +81,7 @@ func Connect(ctx context.Context, options ...Option) (*Client, error) {
 		return nil, newError(KindIncorrect, Config, "invalid profile: %w", err)
 	}
 	pool.multiplexes, pool.router.byDatabase = !s.separate, s.routesByDatabase
-	return &Client{pool: pool, timeout: s.timeout, level: s.level, seen: map[string]basis{}}, nil
+	return &Client{pool: pool, timeout: s.timeout, level: s.level}, nil
 }
 
 // Close closes the connections and cancels the calls in flight.
@@ -132,7 +123,7 @@ func (c *Client) CreateDatabase(ctx context.Context, name string, options ...Cre
 		return nil, call.catalogOutcome(err)
 	}
 	c.changed.Store(&name)
-	c.observe(name, response.Database.GetIncarnation(), response.Database.GetT())
+	c.seen.record(name, basis{incarnation: response.Database.GetIncarnation(), t: response.Database.GetT()}, 0)
 	return c.Database(name), nil
 }
 
@@ -145,7 +136,7 @@ func (c *Client) DeleteDatabase(ctx context.Context, name string) error {
 	}
 	c.changed.Store(&name)
 	// No database has this incarnation, so a peer server that still knows the name catches up before it reads.
-	c.observe(name, make([]byte, 16), 0)
+	c.seen.record(name, basis{incarnation: make([]byte, 16)}, 0)
 	return nil
 }
 
@@ -170,19 +161,4 @@ func (c *Client) ListDatabases(ctx context.Context) ([]string, error) {
 		names[i] = database.Name
 	}
 	return names, nil
-}
-
-// observe records that a database has reached t.
-func (c *Client) observe(name string, incarnation []byte, t uint64) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	if seen := c.seen[name]; len(incarnation) > 0 && (t > seen.t || !slices.Equal(incarnation, seen.incarnation)) {
-		c.seen[name] = basis{incarnation, t}
-	}
-}
-
-func (c *Client) observed(name string) basis {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	return c.seen[name]
 }

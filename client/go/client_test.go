@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -172,12 +173,33 @@ func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
 	equal(t, len(must(annals.Collect[string](db.Query(limited, query)))), 2)
 }
 
+// unmarked returns the incarnation and the t of a read token. Two marks of one transaction can differ.
+func unmarked(token string) []string { return strings.Split(token, ".")[:2] }
+
+func TestFollowStartsAtItsCallOrAtAPosition(t *testing.T) {
+	db := shop(t)
+	first := func(log iter.Seq2[annals.Transaction, error]) (transaction annals.Transaction, err error) {
+		for transaction, err = range log {
+			break
+		}
+		return transaction, err
+	}
+	log := db.Follow(ctx, annals.Now)
+	a, b := must(db.Transact(ctx)), must(db.Transact(ctx))
+	handled := must(first(log))
+	equal(t, []int64{handled.T, must(first(db.FollowFrom(ctx, handled.Position))).T}, []int64{a.T, b.T})
+	_, err := first(db.FollowFrom(ctx, ""))
+	equal(t, errors.Is(err, annals.InvalidArgument), true)
+	_, err = first(must(db.AtLeast(strings.Repeat("1", 32)+".1")).Follow(ctx, 0))
+	equal(t, errors.Is(err, annals.Diverged), true)
+}
+
 func TestReadTokensWorkAtEveryLevel(t *testing.T) {
 	db := shop(t)
 	session := db.Live(ctx)
 	defer session.Close()
 	report := must(session.Transact(ctx, annals.Entity{"item/code": "B"}))
-	equal(t, report.ReadToken(), db.ReadToken())
+	equal(t, unmarked(report.ReadToken()), unmarked(db.ReadToken()))
 	for _, level := range []annals.ReadLevel{annals.ReadSession, annals.ReadLinearizable, annals.ReadMaxStaleness(time.Minute)} {
 		view := must(db.WithReadLevel(level).AtLeast(report.ReadToken()))
 		pulled := must(annals.One[annals.Entity](view.Query(ctx, `[:find (pull ?i [:db/id]) :where [?i :item/code "B"]]`)))

@@ -12,7 +12,7 @@ import (
 )
 
 // A Database is a view of one database. It is immutable: methods such as [Database.AsOf] return another view.
-// Every read includes at least what its [Client] has already written or read.
+// Reads are linearizable unless it has another [ReadLevel].
 type Database struct {
 	client     *Client
 	name       string
@@ -84,19 +84,26 @@ func (db *Database) WithTimeout(timeout time.Duration) *Database {
 
 // Sync makes later reads include every transaction that any client has committed so far, and returns the latest t.
 func (db *Database) Sync(ctx context.Context) (int64, error) {
+	reached, err := db.sync(ctx)
+	return int64(reached.t), err
+}
+
+func (db *Database) sync(ctx context.Context) (basis, error) {
 	var response pb.SyncResponse
+	covered := db.client.seen.count.Load()
 	if err := db.call(ctx, "/annals.v1.DatabaseService/Sync", nil).unary(&pb.SyncRequest{Database: db.name}, &response); err != nil {
-		return 0, err
+		return basis{}, err
 	}
-	db.client.observe(db.name, response.Incarnation, response.T)
-	return int64(response.T), nil
+	reached := basis{response.Incarnation, response.T, response.Mark}
+	db.client.seen.record(db.name, reached, covered)
+	return reached, nil
 }
 
 // Query runs a Datalog query. The arguments are the inputs of :in other than $: values, [EDN] for rules, or another
 // *Database. Errors are reported when the rows are read.
 func (db *Database) Query(ctx context.Context, query string, args ...any) *Rows {
 	hasOthers := slices.ContainsFunc(args, isDatabase)
-	if hasOthers && db.level.bounded {
+	if hasOthers && !db.level.isSession {
 		db = db.WithReadLevel(ReadLinearizable) // a maximum staleness needs the basis of the result
 	}
 	return db.readRows(ctx, func(level *pb.ReadLevel) (rowsRequest, error) {
@@ -160,8 +167,7 @@ func (db *Database) Entity(ctx context.Context, entity, dest any) error {
 }
 
 type entityResponse interface {
-	GetIncarnation() []byte
-	GetBasisT() uint64
+	basisMessage
 	GetTransactionToken() []byte
 	GetValues() []*pb.Value
 }
@@ -174,7 +180,7 @@ func (db *Database) readEntity(entity, dest any, send func(*pb.DatabaseValue, []
 			return receipt{}, err
 		}
 		response, err = send(db.valueAt(level), []*pb.EntityRef{ref})
-		return receipt{basis{response.GetIncarnation(), response.GetBasisT()}, response.GetTransactionToken()}, err
+		return receipt{basisOf(response), response.GetTransactionToken()}, err
 	})
 	if err != nil {
 		return err
@@ -284,7 +290,7 @@ func (db *Database) value() *pb.DatabaseValue {
 		value.Transaction = db.tx.state
 	} else if s := db.speculation; s != nil {
 		value.Speculated, value.WithInstantMs, value.Incarnation = s.transactions, &s.instantMillis, s.incarnation
-		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_ExactlyT{ExactlyT: s.t}}
+		value.ReadLevel, value.SeenMark = &pb.ReadLevel{Level: &pb.ReadLevel_ExactlyT{ExactlyT: s.t}}, s.mark
 	} else {
 		db.setFreshness(value)
 	}
@@ -298,19 +304,6 @@ func (db *Database) valueAt(level *pb.ReadLevel) *pb.DatabaseValue {
 	return value
 }
 
-// resumed describes the view for a stream that continues from a basis, or for a new one if that has no incarnation.
-func (db *Database) resumed(from basis) *pb.DatabaseValue {
-	value := db.value()
-	if len(from.incarnation) > 0 {
-		if floor, _ := db.floor(); floor.includes(from) {
-			from = floor
-		}
-		value.Incarnation, value.SeenIncarnation = from.incarnation, nil
-		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: from.t}}
-	}
-	return value
-}
-
 func (db *Database) call(ctx context.Context, method string, sources texts) *call {
 	c := db.client.pool.call(ctx, db.timeout, method, sources)
 	c.db, c.ticket.database = db, db.name
@@ -320,13 +313,19 @@ func (db *Database) call(ctx context.Context, method string, sources texts) *cal
 // observeError records the state that an error depends on.
 func (db *Database) observeError(e *Error) {
 	if shown, ok := parseReadToken(e.Details["read_token"]); ok {
-		db.client.observe(db.name, shown.incarnation, shown.t)
+		db.client.seen.record(db.name, shown, 0)
 	}
 }
 
-// observe records the basis of a read, unless nobody has committed it.
-func (db *Database) observe(incarnation []byte, t uint64) {
+// observe records the basis of a read, unless it is speculative.
+func (db *Database) observe(b basis) { db.observeCovering(b, 0) }
+
+// observeCovering is observe for a basis that had to include the first covered ones of the client.
+func (db *Database) observeCovering(b basis, covered uint64) {
 	if db.speculation == nil {
-		db.client.observe(db.name, incarnation, t)
+		db.client.seen.record(db.name, b, covered)
 	}
 }
+
+// observed returns the newest basis that the client has seen.
+func (db *Database) observed() basis { return db.client.seen.newest(db.name) }

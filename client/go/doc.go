@@ -1,7 +1,7 @@
 // Package annals is the Go client of Annals, an immutable, time-aware Datalog database.
 //
 // [Connect] returns a [Client], which hands out [Database] values. Both are safe for concurrent use. The client spreads
-// calls over the peer servers, reads its own writes, resumes broken result streams, and retries a transaction under
+// calls over the peer servers, reads the latest commit, resumes broken result streams, and retries a transaction under
 // its id so that it commits at most once. It sends the OpenTelemetry span of a call's context as W3C trace context.
 //
 // [Database.RunTransaction] reads and writes in a serializable transaction.

@@ -11,13 +11,16 @@ import (
 
 const followMethod = "/annals.v1.LiveService/Follow"
 
-// Now makes [Database.Follow] start after the basis that is current when the loop begins.
+// Now makes [Database.Follow] start after the basis that is current at its call.
 const Now int64 = -1
 
 // A Transaction is an entry of the log, with the datoms that the caller can read.
 type Transaction struct {
 	T      int64
 	Datoms []Datom
+	// Position is what a consumer stores, and passes to [Database.FollowFrom] to continue after this transaction. It is
+	// also a read token.
+	Position string
 }
 
 // NeedsResync reports whether a row-level policy hides some of what changed for the caller, so that a copy of the data
@@ -26,22 +29,57 @@ func (t Transaction) NeedsResync() bool {
 	return len(t.Datoms) > 0 && t.Datoms[len(t.Datoms)-1].A == "annals/resync"
 }
 
-// Follow iterates over every transaction after a t, or after [Now], and then waits for more. It resumes after a
-// failure without a gap or a repetition. An error is the last element.
+// FollowFrom iterates over every transaction after a [Transaction.Position] or a read token, and then waits for more.
+// It resumes after a failure without a gap or a repetition. An error is the last element. It is [Diverged] if a restore
+// or a rollback has lost the position, or a transaction that was yielded.
+func (db *Database) FollowFrom(ctx context.Context, position string) iter.Seq2[Transaction, error] {
+	if err := db.checkOutsideTx("follow"); err != nil {
+		return followError(err)
+	}
+	seen, ok := parseReadToken(position)
+	if !ok {
+		return followError(invalid("the position is malformed").withHint("pass a Transaction.Position or a read token"))
+	}
+	return follower{db: db, afterT: seen.t, seen: seen}.transactions(ctx)
+}
+
+// Follow is like [Database.FollowFrom] for a t, or for [Now]. A bare t may belong to another transaction after a restore
+// or a rollback, so store positions instead.
 func (db *Database) Follow(ctx context.Context, afterT int64) iter.Seq2[Transaction, error] {
+	if err := db.checkOutsideTx("follow"); err != nil {
+		return followError(err)
+	}
+	if afterT < Now {
+		return followError(invalid("the t %d is negative", afterT))
+	}
+	if afterT == Now {
+		current, err := db.sync(ctx)
+		if err != nil {
+			return followError(err)
+		}
+		return db.FollowFrom(ctx, current.readToken())
+	}
+	token, _ := db.withTokens(basis{})
+	return follower{db: db, afterT: uint64(afterT), seen: token}.transactions(ctx)
+}
+
+func followError(err error) iter.Seq2[Transaction, error] {
+	return func(yield func(Transaction, error) bool) { yield(Transaction{}, err) }
+}
+
+// A follower holds back the datoms of a transaction until the server has sent all of them.
+type follower struct {
+	db          *Database
+	afterT      uint64
+	seen        basis  // the server rejects the stream if its history does not have this
+	incarnation []byte // of the responses, once there is one
+	incomplete  []Transaction
+}
+
+func (f follower) transactions(ctx context.Context) iter.Seq2[Transaction, error] {
 	return func(yield func(Transaction, error) bool) {
-		if err := db.checkOutsideTx("follow"); err != nil {
-			yield(Transaction{}, err)
-			return
-		}
-		f, call := follower{db: db}, db.call(ctx, followMethod, nil)
+		f, call := f, f.db.call(ctx, followMethod, nil)
 		defer call.close()
-		if afterT < Now {
-			yield(Transaction{}, invalid("the t %d is negative", afterT))
-			return
-		} else if afterT != Now {
-			f.through.t, f.started = uint64(afterT), true
-		}
 		start := func(stream grpc.ClientStream) error { return stream.SendMsg(f.request()) }
 		for {
 			var response pb.FollowResponse
@@ -63,18 +101,11 @@ func (db *Database) Follow(ctx context.Context, afterT int64) iter.Seq2[Transact
 	}
 }
 
-// A follower holds back the datoms of a transaction until the server has sent all of them.
-type follower struct {
-	db         *Database
-	through    basis
-	started    bool // through.t is known
-	incomplete []Transaction
-}
-
 func (f *follower) request() *pb.FollowRequest {
-	request, afterT := &pb.FollowRequest{Database: f.db.resumed(f.through), RowFormat: rowFormat}, f.through.t
-	if f.started {
-		request.AfterT = &afterT
+	request := &pb.FollowRequest{Database: f.db.value(), AfterT: new(f.afterT), RowFormat: rowFormat}
+	request.Database.Incarnation = f.incarnation
+	if f.seen.incarnation != nil {
+		request.Seen = &pb.Position{Incarnation: f.seen.incarnation, T: f.seen.t, Mark: f.seen.mark}
 	}
 	f.incomplete = nil
 	return request
@@ -82,7 +113,7 @@ func (f *follower) request() *pb.FollowRequest {
 
 func (f *follower) accept(response *pb.FollowResponse) ([]Transaction, error) {
 	var d decoder
-	transactions := f.incomplete
+	transactions, marks, previousT := f.incomplete, response.Marks, int64(-1)
 	for _, r := range d.rows(response.Datoms, 6) {
 		var entry LogEntry
 		for i, field := range [...]any{&entry.T, &entry.E, &entry.A, &entry.V, &entry.Tx, &entry.Added} {
@@ -93,9 +124,17 @@ func (f *follower) accept(response *pb.FollowResponse) ([]Transaction, error) {
 		}
 		last := &transactions[len(transactions)-1]
 		last.Datoms = append(last.Datoms, entry.Datom)
+		if entry.T != previousT {
+			position := basis{incarnation: response.Incarnation, t: uint64(entry.T)}
+			if len(marks) > 0 { // a server of 0.3.0 sends none
+				position.mark, marks = marks[0], marks[1:]
+			}
+			last.Position, previousT = position.readToken(), entry.T
+		}
 	}
-	f.through, f.started = basis{response.Incarnation, max(f.through.t, response.ThroughT)}, true
-	f.db.observe(response.Incarnation, response.ThroughT)
+	f.incarnation, f.afterT = response.Incarnation, max(f.afterT, response.ThroughT)
+	f.seen = basis{response.Incarnation, response.ThroughT, response.Mark}
+	f.db.observe(f.seen)
 	complete := len(transactions)
 	for complete > 0 && uint64(transactions[complete-1].T) > response.ThroughT {
 		complete--

@@ -1,35 +1,31 @@
 package annals
 
 import (
-	"bytes"
-	"encoding/hex"
 	"errors"
-	"fmt"
 	"math"
-	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"annals.example/annals/internal/pb"
 )
 
 // A ReadLevel specifies which commits of other clients a read must include. At every level, a read includes what its
-// own [Client] has written or read. The zero value is [ReadSession].
+// own [Client] has written or read. The zero value is [ReadLinearizable].
 type ReadLevel struct {
-	bounded      bool
+	isSession    bool
 	maxStaleness time.Duration
 }
 
 var (
-	// ReadSession requires no commits of other clients. It is the default.
-	ReadSession = ReadLevel{}
-	// ReadLinearizable includes every commit that was acknowledged before the read.
-	ReadLinearizable = ReadLevel{bounded: true}
+	// ReadLinearizable includes every commit that was acknowledged before the read. It is the default, and needs a
+	// majority of the transactors.
+	ReadLinearizable = ReadLevel{}
+	// ReadSession needs no majority, but may miss the commits of other clients.
+	ReadSession = ReadLevel{isSession: true}
 )
 
 // ReadMaxStaleness requires that the server has heard from the transactors within the limit.
-func ReadMaxStaleness(limit time.Duration) ReadLevel { return ReadLevel{true, limit} }
+func ReadMaxStaleness(limit time.Duration) ReadLevel { return ReadLevel{maxStaleness: limit} }
 
 // WithReadLevel sets the read level of a client's databases.
 func WithReadLevel(level ReadLevel) Option {
@@ -43,8 +39,6 @@ func (db *Database) WithReadLevel(level ReadLevel) *Database {
 	return &view
 }
 
-var readTokenSyntax = regexp.MustCompile(`^([0-9a-f]{32})\.([0-9]+)$`)
-
 // AtLeast returns a view whose reads include everything up to a read token, which may come from another process or an
 // untrusted cookie. An empty token requires nothing, and a malformed one is [InvalidArgument].
 func (db *Database) AtLeast(token string) (*Database, error) {
@@ -57,16 +51,6 @@ func (db *Database) AtLeast(token string) (*Database, error) {
 		return &view, nil
 	}
 	return nil, invalid("the read token is malformed").withHint("pass the result of Database.ReadToken or Report.ReadToken")
-}
-
-func parseReadToken(token string) (b basis, ok bool) {
-	parts := readTokenSyntax.FindStringSubmatch(token)
-	if parts == nil {
-		return b, false
-	}
-	incarnation, _ := hex.DecodeString(parts[1])
-	t, err := strconv.ParseUint(parts[2], 10, 64)
-	return basis{incarnation, t}, err == nil
 }
 
 // ReadToken returns a token for [Database.AtLeast] that covers what the client has written or read, and the token of
@@ -84,17 +68,15 @@ func (r *Report) ReadToken() string {
 	return r.committed.readToken()
 }
 
-func (b basis) readToken() string {
-	if len(b.incarnation) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%x.%d", b.incarnation, b.t)
-}
-
 // floor returns the oldest basis that a read may have. It is incomplete if a token has another incarnation, because
 // only a server knows which one is current.
 func (db *Database) floor() (floor basis, complete bool) {
-	floor, complete = db.client.observed(db.name), true
+	return db.withTokens(db.observed())
+}
+
+// withTokens raises a basis to the read tokens of the view.
+func (db *Database) withTokens(floor basis) (_ basis, complete bool) {
+	complete = true
 	for _, token := range db.tokens {
 		if floor.incarnation == nil || token.includes(floor) {
 			floor = token
@@ -104,16 +86,12 @@ func (db *Database) floor() (floor basis, complete bool) {
 	return floor, complete
 }
 
-func (b basis) includes(other basis) bool {
-	return bytes.Equal(b.incarnation, other.incarnation) && b.t >= other.t
-}
-
 // setFreshness sets a read level that satisfies both the level of the view and its floor.
 func (db *Database) setFreshness(value *pb.DatabaseValue) {
-	if floor, complete := db.floor(); db.level.bounded || !complete {
+	if floor, complete := db.floor(); !db.level.isSession || !complete {
 		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_Linearizable{Linearizable: &pb.LinearizableRead{}}}
-	} else if floor.incarnation != nil {
-		value.SeenIncarnation = floor.incarnation
+	} else {
+		value.SeenIncarnation, value.SeenMark = floor.incarnation, floor.mark
 		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: floor.t}}
 	}
 }
@@ -132,8 +110,9 @@ func (db *Database) read(send readFunc) error {
 	if db.tx != nil {
 		return db.tx.read(send)
 	}
+	covered := db.client.seen.count.Load()
 	got, err := db.readFresh(send)
-	db.observe(got.incarnation, got.t)
+	db.observeCovering(got.basis, covered)
 	return err
 }
 

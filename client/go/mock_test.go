@@ -29,7 +29,7 @@ type mock struct {
 var (
 	conflictStatus = statusOf(KindConflict, TxConflict)
 	brokenStatus   = status.Error(codes.Unavailable, "broken")
-	committedReply = reply{&pb.TransactResponse{Report: &pb.TransactionReport{Incarnation: incarnation, T: 5}}}
+	committedReply = reply{&pb.TransactResponse{Report: &pb.TransactionReport{Incarnation: incarnation, T: 5}, Replayed: true}}
 )
 
 func statusOf(kind Kind, code Code, details ...protoadapt.MessageV1) error {

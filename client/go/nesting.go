@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,10 +20,10 @@ const nestingHint = "write through the Tx and pass it to helpers, or commit afte
 type scope struct {
 	run *transactionRun
 
-	mutex      sync.Mutex
-	closed     bool
-	readTokens []string
-	inFlight   sync.WaitGroup
+	mutex    sync.Mutex
+	closed   bool
+	commits  []basis
+	inFlight sync.WaitGroup
 }
 
 // A transactionRun is what the attempts of one call of RunTransaction share.
@@ -122,9 +123,9 @@ func (s *scope) check(conflict *Error, incarnation []byte) *Error {
 	s.inFlight.Wait()
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	prefix := strings.TrimSuffix(basis{incarnation, 0}.readToken(), "0")
 	for t := range strings.FieldsSeq(conflict.Details["conflicts"] + " " + conflict.Details["t"]) {
-		if slices.Contains(s.readTokens, prefix+t) {
+		isCause := func(b basis) bool { return bytes.Equal(b.incarnation, incarnation) && strconv.FormatUint(b.t, 10) == t }
+		if slices.ContainsFunc(s.commits, isCause) {
 			e := newError(KindIncorrect, NestedCommit, "the transaction conflicts with a commit that its own function has made, at t %s", t)
 			e.Details = map[string]string{"t": t}
 			return e.withHint("that commit stands, and a retry would repeat it; " + nestingHint)
@@ -157,7 +158,7 @@ func (s *scope) finishCommit(report *Report) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if report != nil {
-		s.readTokens = append(s.readTokens, report.ReadToken())
+		s.commits = append(s.commits, report.committed)
 	}
 	s.inFlight.Done()
 }

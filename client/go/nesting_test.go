@@ -78,7 +78,7 @@ func TestSerializableAbortedPreviewAdvancesTheSessionToItsSnapshot(t *testing.T)
 		return errors.Join(tx.Transact(annals.Entity{"db/doc": "aborted"}), errorOf(tx.Preview(ctx)), io.EOF)
 	})
 	fails(t, err, io.EOF)
-	equal(t, reader.Database("shop").ReadToken(), committed.ReadToken())
+	equal(t, unmarked(reader.Database("shop").ReadToken()), unmarked(committed.ReadToken()))
 }
 
 func TestAReferenceDeclaresItsTarget(t *testing.T) {

@@ -146,7 +146,7 @@ func (p *pipeline) receive() (*Report, error) {
 	for range oldest.slots {
 		<-p.slots
 	}
-	return p.db.committed(response.Committed.GetReport())
+	return p.db.committed(response.Committed.GetReport(), 0)
 }
 
 // markResent replaces the pending transactions, because the sender of the failed stream may still be reading them.

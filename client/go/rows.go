@@ -69,7 +69,7 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 		if r.fetch(); request.hasOthers {
 			return receipt{}, r.err
 		}
-		return receipt{basis: basis{r.header.GetIncarnation(), r.header.GetBasisT()}}, r.err
+		return receipt{basis: basisOf(r.header)}, r.err
 	})
 	if r.err != nil {
 		r.Close()
@@ -112,7 +112,7 @@ func (r *Rows) fetchAll() (receipt, error) {
 	})
 	r.call.close()
 	r.call = nil
-	return receipt{basis{r.header.GetIncarnation(), r.header.GetBasisT()}, response.GetTrailer().GetTransactionToken()}, err
+	return receipt{basisOf(r.header), response.GetTrailer().GetTransactionToken()}, err
 }
 
 // fetch receives the next chunk or the end of the result.

@@ -49,12 +49,12 @@ func TestSerializableReadsAdvanceTheSessionOnlyToCommits(t *testing.T) {
 	} {
 		committed := must(writer.Transact(ctx, annals.Entity{"db/doc": "committed"})).ReadToken()
 		must(reader.RunTransaction(ctx, read))
-		equal(t, reader.ReadToken(), committed)
+		equal(t, unmarked(reader.ReadToken()), unmarked(committed))
 		equal(t, errorOf(reader.RunTransaction(ctx, func(tx *annals.Tx) error {
 			equal(t, errors.Join(tx.Transact(annals.Entity{"db/doc": "aborted"}), read(tx)), nil)
 			return io.EOF
 		})), io.EOF)
-		equal(t, reader.ReadToken(), committed)
+		equal(t, unmarked(reader.ReadToken()), unmarked(committed))
 	}
 }
 
@@ -81,7 +81,7 @@ func TestSerializableReadsSeeTheirOwnWrites(t *testing.T) {
 		equal(t, pulled.Code+entity.Code, "BB")
 		return err
 	}))
-	equal(t, db.ReadToken(), report.ReadToken())
+	equal(t, unmarked(db.ReadToken()), unmarked(report.ReadToken()))
 	equal(t, tagged(db, "own"), []int64{report.TempIDs["b"]})
 }
 

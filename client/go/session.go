@@ -136,7 +136,7 @@ func (s *Session) commit(ctx context.Context, forms []any) (*Report, error) {
 	if outcome.err != nil {
 		return nil, outcome.err
 	}
-	return s.db.committed(outcome.report)
+	return s.db.committed(outcome.report, 0)
 }
 
 func (s *Session) enqueue(forms []any) (w *write, err error) {

@@ -16,6 +16,7 @@ const liveMethod = "/annals.v1.LiveService/Live"
 // A liveStream is what a session discards when its connection fails.
 type liveStream struct {
 	due      signal // there may be commands to send
+	covered  uint64 // how many bases the client had seen at the start, all of which the updates include
 	openedAt basis  // of the client
 
 	// The commands that are not sent yet, guarded by the mutex of the session.
@@ -83,16 +84,19 @@ func (s *Session) open() (*liveStream, *pb.LiveRequest) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	stream := &liveStream{
-		due: newSignal(), openedAt: s.db.client.observed(s.db.name),
+		due: newSignal(), covered: s.db.client.seen.count.Load(), openedAt: s.db.observed(),
 		subscribe: map[uint64]*Subscription{}, staged: map[*Subscription]stagedChange{},
 	}
 	if s.state != Closed {
 		s.stream = stream
 	}
-	open := &pb.LiveOpen{Database: s.db.resumed(s.basis), MinIntervalMs: uint32(s.minInterval.Milliseconds()), RowFormat: rowFormat}
+	open := &pb.LiveOpen{Database: s.db.value(), MinIntervalMs: uint32(s.minInterval.Milliseconds()), RowFormat: rowFormat}
 	request := &pb.LiveRequest{Open: open, Subscribe: requests(s.subscriptions)}
 	for _, w := range s.inFlight {
 		request.Transactions = append(request.Transactions, &pb.LiveTransaction{TxId: w.id[:], Data: w.data, Resent: w.inDoubt})
+		if w.inDoubt { // a restored database could not report the outcome
+			open.Database.Incarnation = s.basis.incarnation
+		}
 	}
 	s.admit(request)
 	return stream, request
@@ -108,9 +112,9 @@ func (s *Session) commands(stream *liveStream) *pb.LiveRequest {
 	request := &pb.LiveRequest{Unsubscribe: stream.unsubscribe, Subscribe: requests(stream.subscribe)}
 	stream.unsubscribe = nil
 	clear(stream.subscribe)
-	seen := s.db.client.observed(s.db.name)
+	seen := s.db.observed()
 	isNews := seen.t != stream.openedAt.t || !bytes.Equal(seen.incarnation, stream.openedAt.incarnation)
-	if len(request.Subscribe) > 0 && isNews && (s.basis.incarnation == nil || bytes.Equal(seen.incarnation, s.basis.incarnation)) {
+	if len(request.Subscribe) > 0 && isNews && (s.state != Connected || bytes.Equal(seen.incarnation, s.basis.incarnation)) {
 		request.AtLeastT = seen.t
 	}
 	if s.admit(request); len(request.Unsubscribe)+len(request.Subscribe)+len(request.Transactions) == 0 {
@@ -152,8 +156,8 @@ func (s *Session) accept(response *pb.LiveResponse) error {
 	}
 	stream.outcomes = append(stream.outcomes, response.Outcomes...)
 	if advance := response.Advance; advance != nil && d.err == nil {
-		s.db.observe(advance.Incarnation, advance.BasisT)
-		if s.publish(stream, basis{advance.Incarnation, advance.BasisT}) {
+		s.db.observeCovering(basisOf(advance), stream.covered)
+		if s.publish(stream, basisOf(advance)) {
 			s.Close()
 		}
 	}

@@ -34,7 +34,7 @@ func same(t *testing.T, what string, got, want any) {
 }
 
 func offlineDatabase(endpoints ...*endpoint) *Database {
-	return (&Client{pool: &pool{router: newRouter(endpoints)}, timeout: time.Minute, seen: map[string]basis{}}).Database("db")
+	return (&Client{pool: &pool{router: newRouter(endpoints)}, timeout: time.Minute}).Database("db")
 }
 
 func chunkOf(rows [][]any) *pb.Chunk {
@@ -165,7 +165,7 @@ func TestSnapshotsFollowRandomUpdatesAndBrokenStreams(t *testing.T) {
 }
 
 func simulate(t *testing.T, random *rand.Rand) {
-	s := offlineDatabase().newSession(context.Background())
+	s := offlineDatabase().WithReadLevel(ReadSession).newSession(context.Background())
 	subscriptions := []*Subscription{s.Subscribe("q"), s.SubscribeScope("s", "")}
 	s.open()
 	var published model
@@ -227,10 +227,23 @@ func TestASubscriptionWaitsForTheWritesOfItsClient(t *testing.T) {
 	s := db.newSession(context.Background())
 	stream, _ := s.open()
 	same(t, "error", s.accept(advanceTo(3)), nil)
-	same(t, "seen", db.client.observed("db"), basis{incarnation, 3})
-	db.observe(incarnation, 7)
+	same(t, "seen", db.observed(), basis{incarnation, 3, 0})
+	db.observe(basis{incarnation, 7, 0})
 	s.Subscribe("q")
 	same(t, "at_least_t", s.commands(stream).AtLeastT, uint64(7))
+}
+
+func TestASubscriptionDoesNotWaitForALostBasis(t *testing.T) {
+	s := offlineDatabase().newSession(context.Background())
+	s.open()
+	same(t, "error", s.accept(advanceTo(30)), nil)
+	s.disconnected(unreachable("lost"), true)
+	stream, request := s.open()
+	opened := request.Open.Database
+	same(t, "open", []any{opened.ReadLevel.GetLinearizable() != nil, len(opened.Incarnation)}, []any{true, 0})
+	same(t, "error", s.accept(advanceTo(2)), nil)
+	s.Subscribe("q")
+	same(t, "at_least_t", s.commands(stream).AtLeastT, uint64(2))
 }
 
 func TestFollowHasNoGapOrRepeatAcrossBrokenStreams(t *testing.T) {
@@ -241,19 +254,24 @@ func TestFollowHasNoGapOrRepeatAcrossBrokenStreams(t *testing.T) {
 			log = append(log, []any{n, e, Keyword("a"), e, n, true})
 		}
 	}
-	for f := (follower{db: offlineDatabase(), started: true}); f.through.t < 200; {
+	for f := (follower{db: offlineDatabase()}); f.afterT < 200; {
 		if len(rest) == 0 || random.IntN(3) == 0 {
-			afterT := int64(f.request().GetAfterT())
+			request := f.request()
+			afterT := int64(request.GetAfterT())
+			same(t, "seen", []uint64{request.Seen.GetT(), request.Seen.GetMark()}, []uint64{f.afterT, 3 * f.afterT})
 			rest = log[slices.IndexFunc(log, func(row []any) bool { return row[0].(int64) > afterT }):]
 		}
 		count := min(random.IntN(8), len(rest))
 		response := &pb.FollowResponse{Datoms: chunkOf(rest[:count]), ThroughT: 200, Incarnation: incarnation}
+		response.Marks = slices.Compact(mapCells(rest[:count], func(row []any) uint64 { return 3 * uint64(row[0].(int64)) }))
 		if rest = rest[count:]; len(rest) > 0 {
 			response.ThroughT = uint64(rest[0][0].(int64) - 1)
 		}
+		response.Mark = 3 * response.ThroughT
 		complete, err := f.accept(response)
 		same(t, "error", err, nil)
 		for _, transaction := range complete {
+			same(t, "position", transaction.Position, fmt.Sprintf("%x.%d.%016x", incarnation, transaction.T, 3*transaction.T))
 			for _, d := range transaction.Datoms {
 				received = append(received, []any{transaction.T, d.E, d.A, d.V, d.Tx, d.Added})
 			}

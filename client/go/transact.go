@@ -97,10 +97,14 @@ func (db *Database) commit(ctx context.Context, id uuid.UUID, data *pb.Transacti
 		call.markUnanswered()
 	}
 	var response pb.TransactResponse
+	covered := db.client.seen.count.Load()
 	if err := call.unary(request, &response); err != nil {
 		return nil, db.client.unknownIDs.outcome(err, id, call.inDoubt)
 	}
-	return db.committed(response.Report)
+	if response.Replayed {
+		covered = 0 // the commit may precede this call
+	}
+	return db.committed(response.Report, covered)
 }
 
 // Speculate returns the database as it would be after a transaction, and the report. Nothing is written. The
@@ -126,9 +130,9 @@ func (db *Database) Speculate(ctx context.Context, forms ...any) (*Database, *Re
 	if d := new(decoder); !d.require(len(response.Reports) == len(value.Speculated)) {
 		return nil, nil, d.err
 	}
-	db.observe(response.Incarnation, response.BasisT)
+	db.observe(basisOf(&response))
 	after := *db
-	after.speculation = &speculation{basis{response.Incarnation, response.BasisT}, value.Speculated, *value.WithInstantMs}
+	after.speculation = &speculation{basisOf(&response), value.Speculated, *value.WithInstantMs}
 	report, err := decodeReport(response.Reports[len(response.Reports)-1])
 	if err != nil {
 		return nil, nil, err
@@ -155,11 +159,12 @@ func (db *Database) checkWritable() error {
 	return nil
 }
 
-func (db *Database) committed(wire *pb.TransactionReport) (*Report, error) {
-	db.observe(wire.GetIncarnation(), wire.GetT())
+func (db *Database) committed(wire *pb.TransactionReport, covered uint64) (*Report, error) {
+	at := basis{wire.GetIncarnation(), wire.GetT(), wire.GetMark()}
+	db.observeCovering(at, covered)
 	report, err := decodeReport(wire)
 	if err == nil {
-		report.committed = basis{wire.Incarnation, wire.T}
+		report.committed = at
 	}
 	return report, err
 }

@@ -70,7 +70,7 @@ func (db *Database) retryConflicts(ctx context.Context, run *transactionRun, dea
 		if !conflicted {
 			return report, err
 		}
-		if nested := commits.check(asError(err), db.client.observed(db.name).incarnation); nested != nil {
+		if nested := commits.check(asError(err), db.observed().incarnation); nested != nil {
 			return nil, nested
 		}
 		select {
@@ -165,9 +165,9 @@ func (tx *Tx) read(send readFunc) error {
 			return newError(KindUnsupported, Unsupported, "the server does not support RunTransaction").withHint("upgrade the servers")
 		}
 		if len(tx.state.Writes) > 0 && got.t > 0 {
-			got.t-- // the writes have the t after the snapshot
+			got.t, got.mark = got.t-1, 0 // the writes have the t after the snapshot
 		}
-		tx.db.observe(got.incarnation, got.t)
+		tx.db.observe(got.basis)
 		tx.state.Token = got.token
 		return err
 	})
@@ -191,7 +191,7 @@ func (tx *Tx) Preview(ctx context.Context) (report *Report, err error) {
 		var response pb.SpeculateResponse
 		request := &pb.SpeculateRequest{Database: tx.db.value(), AnswerBytes: maxMessageBytes}
 		err := tx.db.call(ctx, "/annals.v1.QueryService/Speculate", nil).unary(request, &response)
-		tx.db.observe(response.Incarnation, response.BasisT)
+		tx.db.observe(basisOf(&response))
 		if err == nil && len(tx.state.Writes) > 0 && len(response.Reports) > 0 {
 			report, err = decodeReport(response.Reports[0])
 		}

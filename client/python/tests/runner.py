@@ -110,7 +110,7 @@ async def lockstep(db, transactions):
 
 def snapshot(found):
     if isinstance(found, annalsdb.Transaction):
-        return {"t": found.t, "datoms": encoded(found.datoms)}
+        return {"t": found.t, "position": found.position, "datoms": encoded(found.datoms)}
     if found.error:
         return {"t": found.t, "error": found.error.code}
     if isinstance(found, annalsdb.ScopeSnapshot):
@@ -161,6 +161,8 @@ class Runner:
                 connect = annalsdb.connect_async if "--async" in sys.argv else annalsdb.connect
                 options = {"timeout": request["timeout_ms"] / 1000, "access_key": access_key(request)}
                 options["route_by_database"] = request.get("route_by_database", False)
+                if "read_level" in request:
+                    options["read_level"] = request["read_level"]
                 self.connect = partial(connect, request.get("profile"), **options)
                 self.client, self.streams, self.results = self.connect(), {}, []
             case "load" | "load_counts" | "watch" | "watch_counts":
@@ -174,7 +176,7 @@ class Runner:
                 return await self._live(request)
             case "read_token":
                 token = self.client.database(request["db"]).read_token
-                return int(token.partition(".")[2]) if token else None
+                return int(token.split(".")[1]) if token else None
             case "run_transaction":
                 return await self._run_transaction(request)
             case "whoami":
@@ -263,7 +265,9 @@ class Runner:
             case "submit", _:
                 return await submit(self.session, request["transactions"])
             case "follow", _:
-                self.streams[name] = self.client.database(request["db"]).follow(request["after_t"])
+                self.streams[name] = self.client.database(request["db"]).follow(
+                    request.get("position") or request["after_t"]
+                )
             case "next", _:
                 stream = self.streams[name]
                 read = next(

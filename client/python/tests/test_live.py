@@ -87,6 +87,26 @@ def test_the_shortcut_closes_its_session(db):
     assert left._session.done and rejected._session.done
 
 
+def test_follow_starts_at_its_call_or_at_a_position(db):
+    log = db.follow()
+    db.pipeline([[], []])
+    t, datoms = handled = next(log)
+    assert (t, len(datoms), next(db.follow(handled.position)).t) == (3, 1, 4)
+    with pytest.raises(annalsdb.Incorrect, match="position is malformed"):
+        db.follow("")
+    with pytest.raises(annalsdb.Conflict, match="DIVERGED"):
+        next(db.at_least("1" * 32 + ".1").follow(1))
+
+
+def test_follow_starts_at_its_call_with_asyncio(annals_server, db):
+    async def main():
+        async with annals_server.connect_async() as client, aclosing(client.database(db.name).follow()) as log:
+            report = await client.database(db.name).transact([])
+            assert (await anext(log)).t == report.t
+
+    asyncio.run(main())
+
+
 def test_asyncio_leaves_no_task_behind(annals_server, db):
     async def main():
         async with annals_server.connect_async() as client:
@@ -130,7 +150,8 @@ def silent_pool(annals_server, monkeypatch):
 
 def test_a_silent_stream_is_replaced(silent_pool):
     states = queue.Queue()
-    with annalsdb.Client(silent_pool(grpc)) as client, client.database("db").live(on_state=states.put) as session:
+    client = annalsdb.Client(silent_pool(grpc), "session")
+    with client, client.database("db").live(on_state=states.put) as session:
         assert [states.get(timeout=60) for _ in range(3)] == ["connected", "reconnecting", "connected"]
         assert session._session._t >= 2
 

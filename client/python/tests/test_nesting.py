@@ -125,4 +125,4 @@ def test_an_aborted_preview_advances_the_basis_to_its_snapshot(annals_server: De
     with annals_server.connect() as client:
         with pytest.raises(KeyError):
             client.database(db.name).run_transaction(function)
-        assert client.database(db.name).read_token == db.read_token
+        assert client.database(db.name).read_token.split(".")[:2] == db.read_token.split(".")[:2]

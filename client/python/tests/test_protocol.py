@@ -15,6 +15,7 @@ import pytest
 
 import annalsdb
 from annalsdb import _profile
+from annalsdb._freshness import Basis
 from annalsdb._outcomes import UnknownIds
 from annalsdb._pool import Pool
 from annalsdb._proto import live_pb2, query_pb2, transact_pb2
@@ -40,6 +41,7 @@ class Server(grpc.GenericRpcHandler):
         self.errors, self.reads, self.commits, self.suffix = [], [], [], b"r"
         self.on_commit = lambda: None
         self.live_responses = []
+        self.replays = True  # Its commits precede the basis of its reads.
 
     def service(self, details):
         """Returns the handler of a method. Like some proxies, it does not route health checks."""
@@ -85,7 +87,7 @@ class Server(grpc.GenericRpcHandler):
         self.commits.append(request)
         self.on_commit()
         self._fail(context)
-        return transact_pb2.TransactResponse(report={"incarnation": BASIS["incarnation"], "t": 5})
+        return transact_pb2.TransactResponse(report={"incarnation": BASIS["incarnation"], "t": 5}, replayed=self.replays)
 
 
 @pytest.fixture
@@ -281,12 +283,32 @@ def test_read_levels_and_tokens_select_the_basis(server, db):
         sent = server.reads[-1].read_level
         return sent.at_least_t or sent.WhichOneof("level")
 
+    assert level(db.with_read_level("session")) == "at_least_t"
+    assert [level(db.with_read_level(timedelta(hours=1))) for _ in range(2)] == ["linearizable", 9]
+    assert [level(each) for each in (db, db.history(), db.at_least(f"{PREFIX}.99"))] == ["linearizable"] * 3
+    db = db.with_read_level("session")
     assert [level(db.at_least(token)) for token in (f"{PREFIX}.99", None, "", f"{PREFIX}.1")] == [99, 9, 9, 9]
-    assert [level(db.with_read_level(timedelta(hours=n))) for n in (1, 1, 0)] == ["linearizable", 9, "linearizable"]
+    assert level(db.with_read_level(timedelta(0))) == "linearizable"
     assert level(db.with_read_level("linearizable").history()) == level(db.at_least("1" * 32 + ".1")) == "linearizable"
-    for token in ("x", f"{PREFIX}.1\n", f"{PREFIX}.-1", f"{PREFIX}.{2**64}", f"{PREFIX.upper()}.1"):
+    for token in ("x", f"{PREFIX}.1\n", f"{PREFIX}.-1", f"{PREFIX}.1.f", f"{PREFIX}.{2**64}", f"{PREFIX.upper()}.1"):
         with pytest.raises(annalsdb.Incorrect, match="INVALID_ARGUMENT"):
             db.at_least(token)
+
+
+def test_a_rollback_lowers_the_session_to_what_was_seen_during_the_call(server, db):
+    db._source.note(Basis(BASIS["incarnation"], 30, 1))
+    db._source.note(Basis(BASIS["incarnation"], 29, 2))
+    server.replays = False
+    server.on_commit = lambda: db._source.note(Basis(BASIS["incarnation"], 6, 3))
+    db.transact([])
+    assert db.read_token == f"{PREFIX}.6.{3:016x}"
+    db.with_read_level("session").pull("p", 1)
+    assert (server.reads[-1].read_level.at_least_t, server.reads[-1].seen_mark) == (6, 3)
+
+
+def test_a_read_outlasts_a_server_that_is_behind(server, db):
+    server.errors = [status("BASIS_NOT_REACHED", "unavailable")] * 3
+    assert db.pull("p", 1) == 0
 
 
 @pytest.mark.parametrize(

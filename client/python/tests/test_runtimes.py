@@ -135,7 +135,7 @@ def test_another_client_reads_at_a_token(annals_server, annals_db, level):
     with annalsdb.connect(annals_server.profile, read_level=level) as client:
         db = client.database(annals_db.name).at_least(report.read_token)
         assert db.subscribe(DOCS).next(30).rows == db.query(DOCS).all() != []
-        assert next(db.follow(0)).t == report.t and db.read_token == report.read_token
+        assert next(db.follow(0)).t == report.t and db.read_token.split(".")[:2] == report.read_token.split(".")[:2]
         assert db.speculate([])[1].read_token == ""
 
 

@@ -11,6 +11,7 @@ import annalsdb
 from annalsdb import Keyword, _session, _snapshots
 from annalsdb._encode import put
 from annalsdb._follow import Follow
+from annalsdb._freshness import Basis
 from annalsdb._proto import live_pb2 as pb
 from annalsdb._proto.common_pb2 import RESULT_SHAPE_COLLECTION
 from annalsdb._proto.value_pb2 import Chunk
@@ -44,7 +45,7 @@ def bag(items):
 
 
 def new_session(seen=None):
-    session = _session.Session(Source("db", seen or Seen()), 0, None)
+    session = _session.Session(Source("db", seen or Seen(), level="session"), 0, None)
     session.on_close = lambda: None
     return session
 
@@ -161,7 +162,9 @@ def test_at_most_256_transactions_are_in_flight_and_are_resent_in_order():
     session.accept(pb.LiveResponse(outcomes=[{"tx_id": ids[1], "committed": {"t": 2}}]))
     assert [write.signal.is_set() for write in writes[:2]] == [True, False]
     session.disconnected(LOST, True)
-    resent = [(sent.tx_id, sent.resent) for sent in session.open(threading.Event())[1].transactions]
+    request = session.open(threading.Event())[1]
+    assert request.open.database.incarnation == INCARNATION
+    resent = [(sent.tx_id, sent.resent) for sent in request.transactions]
     assert resent == [*((tx_id, True) for tx_id in ids[1:256]), (ids[256], False)]
     session.close()
     assert session.outcome(writes[0]).t == 1
@@ -173,12 +176,24 @@ def test_a_subscription_waits_for_the_writes_of_its_client():
     session = new_session(seen)
     stream, _ = session.open(threading.Event())
     session.accept(advance(3))
-    assert seen.newest["db"] == (INCARNATION, 3)
-    seen.note("db", INCARNATION, 7)
+    assert seen.newest("db") == Basis(INCARNATION, 3)
+    seen.note("db", Basis(INCARNATION, 7))
     session.subscribe(_session.query("q", []), threading.Event())
     assert session.poll_request(stream).at_least_t == 7
     database = session.open(threading.Event())[1].open.database
-    assert (database.incarnation, database.read_level.at_least_t) == (INCARNATION, 7)
+    assert (database.seen_incarnation, database.read_level.at_least_t) == (INCARNATION, 7)
+
+
+def test_a_subscription_does_not_wait_for_a_lost_basis():
+    session = _session.Session(Source("db", Seen()), 0, None)
+    session.open(threading.Event())
+    session.accept(advance(30))
+    session.disconnected(LOST, True)
+    stream, request = session.open(threading.Event())
+    assert request.open.database.read_level.HasField("linearizable") and not request.open.database.incarnation
+    session.accept(advance(2))
+    session.subscribe(_session.query("q", []), threading.Event())
+    assert session.poll_request(stream).at_least_t == 2
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -188,10 +203,14 @@ def test_follow_has_no_gap_or_repeat_across_broken_streams(seed):
     follow, received, rest = Follow(Source("db", Seen()), 0), [], []
     while len(received) < 29:
         if not rest or rng.random() < 0.3:
-            after_t = follow.request().after_t
-            rest = [row for row in log if row[0] > after_t]
+            request = follow.request()
+            assert (request.seen.t, request.seen.mark) == (request.after_t, 3 * request.after_t)
+            rest = [row for row in log if row[0] > request.after_t]
         count = rng.randrange(8)
         part, rest = rest[:count], rest[count:]
         through_t = rest[0][0] - 1 if rest else 29
-        received += follow.accept(pb.FollowResponse(datoms=chunk(part), through_t=through_t, incarnation=INCARNATION))
+        response = pb.FollowResponse(datoms=chunk(part), through_t=through_t, incarnation=INCARNATION)
+        response.mark, response.marks[:] = 3 * through_t, sorted({3 * row[0] for row in part})
+        received += follow.accept(response)
+    assert [each.position for each in received] == [f"{INCARNATION.hex()}.{t}.{3 * t:016x}" for t in range(1, 30)]
     assert [[transaction.t, *datom] for transaction in received for datom in transaction.datoms] == log

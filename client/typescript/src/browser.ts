@@ -4,8 +4,7 @@
  */
 import { bearer, type AccessKey } from "./access.js";
 import { AnnalsError } from "./errors.js";
-import { SessionBases } from "./freshness.js";
-import type { ClientBasis } from "./live/basis.js";
+import { SessionBases, checkReadLevel } from "./freshness.js";
 import { LiveSession, type LiveOptions } from "./live/session.js";
 import { LiveStream } from "./live/stream.js";
 import { WebSocketCarrier, socketUrl, type WebSocketClass } from "./live/websocket.js";
@@ -26,19 +25,21 @@ export interface BrowserOptions extends LiveOptions {
   token?: AccessKey;
   /** The time that a transaction may take, including reconnections; 60 seconds if absent. */
   timeoutMs?: number;
+  /** What the first result of a subscription includes; `linearizable` if absent. With `session`, it may miss recent commits. */
+  readLevel?: "linearizable" | "session";
   /** An implementation to use instead of the global one, such as that of the package `ws`. */
   WebSocket?: WebSocketClass;
 }
 
 /** Returns a live session. It connects on first use, so it is safe to create when a module is loaded. */
 export function connect<S extends Schema = Untyped>(options: BrowserOptions): LiveSession<S> {
-  const { database, token, minIntervalMs, timeoutMs = 60_000 } = options;
+  const { database, token, minIntervalMs, readLevel, timeoutMs = 60_000 } = options;
+  checkReadLevel(readLevel);
   if (typeof database !== "string" || !database) {
     throw new AnnalsError("incorrect", "CONFIG", "the database is missing", { hint: "pass its name as database" });
   }
   const credential = token === undefined ? token : bearer(token, "token");
   const carrier = new WebSocketCarrier(socketUrl(options.url), options.WebSocket, credential, typeof token === "function");
-  const bases = new SessionBases();
-  const clientBasis: ClientBasis = { get: () => bases.get(database), advance: (basis) => bases.advance(database, basis) };
+  const clientBasis = new SessionBases().of(database, readLevel);
   return new LiveSession<S>(new LiveStream(carrier, { database, minIntervalMs, timeoutMs, clientBasis }));
 }

@@ -18,7 +18,7 @@ export interface ConnectOptions extends Partial<Profile> {
   profile?: string;
   /** The default timeout of calls; 60 seconds if absent. */
   timeoutMs?: number;
-  /** The default read level; `session` if absent. */
+  /** The default read level; `linearizable` if absent. */
   readLevel?: ReadLevel;
   /** Whether a busy client sends its short reads on a shared stream; `true` if absent. Disable it if a proxy must see each call. */
   multiplex?: boolean;
@@ -50,8 +50,8 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 }
 
 /**
- * Connections to a cluster. Calls are spread over the peer servers and retried when one fails. Reads see everything that
- * this client has written or read before.
+ * Connections to a cluster. Calls are spread over the peer servers and retried when one fails. At every read level, reads see
+ * everything that this client has written or read before.
  */
 export class Client implements AsyncDisposable {
   readonly #pool: Pool;
@@ -87,7 +87,7 @@ export class Client implements AsyncDisposable {
       throw error instanceof AnnalsError && error.code === "DB_EXISTS" ? error : catalogError(error, call);
     });
     const database = this.database<S>(name);
-    if (created) database.note(created.incarnation, created.t);
+    if (created) database.note(created);
     this.#changed = name;
     return database;
   }

@@ -10,7 +10,7 @@ import { LATEST, covering, formatToken, parseToken } from "./freshness.js";
 import type { TransactionDataSchema } from "./generated/annals/v1/common_pb.js";
 import { DatabaseService, type SyncResponse } from "./generated/annals/v1/database_pb.js";
 import * as tx from "./generated/annals/v1/transact_pb.js";
-import type { ClientBasis } from "./live/basis.js";
+import type { Basis, ClientBasis } from "./live/basis.js";
 import { follow, type Transaction } from "./live/follow.js";
 import { GrpcCarrier } from "./live/grpc.js";
 import { LiveSession, type LiveOptions } from "./live/session.js";
@@ -123,10 +123,7 @@ export class Database<S extends Schema = Untyped> extends View {
 
   /** Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached. */
   async sync(t?: number): Promise<number> {
-    const request = { database: this.name, t: t === undefined ? t : BigInt(t) };
-    const reached = await this.unary<SyncResponse>(DatabaseService.method.sync, request);
-    this.note(reached.incarnation, reached.t);
-    return Number(reached.t);
+    return Number((await this.#sync(t)).t);
   }
 
   /** Returns a live session: one stream for any number of subscriptions and transactions. It connects on first use. */
@@ -166,19 +163,28 @@ export class Database<S extends Schema = Untyped> extends View {
   }
 
   /**
-   * Yields every transaction after `afterT` in order, and then waits for new ones. By default, it starts after the basis
-   * at the start of the iteration. It resumes after a failure, and throws if no server responds within the timeout.
+   * Yields every transaction after a `position`, a read token or a `t`, or else after this call, and then waits for new
+   * ones. It resumes after a failure, and throws if no server responds within the timeout.
+   *
+   * If a restore or a rollback has lost the position, or a transaction that was yielded, it throws `DIVERGED`. A bare `t`
+   * cannot be checked, so store positions.
    */
-  follow(afterT?: number): AsyncGenerator<Transaction, void> {
-    return follow(this.pool, this.name, this.#clientBasis(), afterT, this.options);
+  follow(after?: number | string): AsyncGenerator<Transaction, void> {
+    const { pendingReads, token } = this.context;
+    const start = after === undefined ? pendingReads.add(this.#sync().then(formatToken)) : () => after;
+    return follow(this.pool, this.name, this.#clientBasis(), { start, token }, this.options);
+  }
+
+  async #sync(t?: number): Promise<Basis> {
+    const covered = t === undefined ? this.context.bases.count : 0;
+    const request = { database: this.name, t: t === undefined ? t : BigInt(t) };
+    const reached = await this.unary<SyncResponse>(DatabaseService.method.sync, request);
+    this.note(reached, covered);
+    return reached;
   }
 
   #clientBasis(): ClientBasis {
-    return {
-      get: () => this.context.bases.get(this.name),
-      initial: () => this.requiredBasis(),
-      advance: ({ incarnation, t }) => this.note(incarnation, t),
-    };
+    return this.context.bases.of(this.name, this.options.readLevel, this.context.token);
   }
 
   #transact(data: Init<typeof TransactionDataSchema>, txId: Uint8Array): Promise<Report> {
@@ -192,9 +198,10 @@ export class Database<S extends Schema = Untyped> extends View {
     try {
       const reads = this.#earlierReads();
       if (reads) await reads;
+      const covered = this.context.bases.count;
       const response = await run<tx.TransactResponse>(this.pool, call, this.options);
       call.inDoubt = true; // in case the report is unreadable
-      return this.#committed(response);
+      return this.#committed(response, covered);
     } catch (error) {
       const serializable = data.data?.case === "transaction";
       const hint = serializable ? "query the data to see whether it was committed before you run the function again" : undefined;
@@ -213,11 +220,12 @@ export class Database<S extends Schema = Untyped> extends View {
     try {
       const reads = this.#earlierReads();
       if (reads) await reads;
+      const covered = this.context.bases.count;
       for await (const { committed } of this.pool.drive<tx.TransactStreamResponse>(call, this.options)) {
         pending.shift();
         call.done = !pending.length;
         count++;
-        yield nested.record(this.#committed(committed));
+        yield nested.record(this.#committed(committed, covered));
       }
     } catch (failure) {
       const hint = `the first ${count} transactions are committed; read the log to see which others are`;
@@ -234,8 +242,9 @@ export class Database<S extends Schema = Untyped> extends View {
     return reads && awaitReads(reads, this.options.timeoutMs ?? this.pool.timeoutMs, this.options.signal);
   }
 
-  #committed(response: tx.TransactResponse | undefined): Report {
-    if (response?.report) this.note(response.report.incarnation, response.report.t);
+  /** A commit includes the first `covered` bases of the session, unless it is replayed from before its call. */
+  #committed(response: tx.TransactResponse | undefined, covered: number): Report {
+    if (response?.report) this.note(response.report, response.replayed ? 0 : covered);
     return report(response?.report);
   }
 }

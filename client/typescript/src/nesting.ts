@@ -24,6 +24,7 @@ export class Scope {
   isOpen = true;
   hasCommits = false;
   readonly parent: Scope | undefined = openScopes()[0];
+  /** The read tokens of the commits, without their marks. */
   readonly readTokens = new Set<string>();
   readonly inFlight = new Set<Promise<void>>();
 
@@ -61,7 +62,7 @@ export class Committing {
   }
 
   record(report: Report): Report {
-    for (const { readTokens } of this.#scopes) readTokens.add(report.readToken);
+    for (const { readTokens } of this.#scopes) readTokens.add(report.readToken.split(".", 2).join("."));
     return report;
   }
 

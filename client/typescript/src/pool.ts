@@ -49,6 +49,8 @@ export interface Call extends Purpose {
 const CERTIFICATE_CHECK_MS = 1000;
 /** A result stream holds one of the server's 256 workers while it is not read. Further results are fetched in chunks. */
 const MAX_RESULT_STREAMS = 128;
+const READ_TIMEOUT_HINT =
+  'increase the timeout; if the transactors have no majority, the read level "session" reads possibly stale data';
 
 /** The routes and their connections, which are opened on first use and replaced when the certificates change. */
 export class Pool {
@@ -150,7 +152,9 @@ export class Pool {
   async #pauseAfter(error: AnnalsError, itinerary: Itinerary, deadline: number, signal?: AbortSignal): Promise<void> {
     if (!isTransient(error) || this.#closed) throw error;
     const pause = itinerary.next(error);
-    const isLasting = ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code) && !asksToReconnect(error);
+    // Another server may accept the certificate or have the t of `asOf`, but waiting does not help.
+    const isAhead = error.code === "BASIS_NOT_REACHED" && "as-of" in error.details;
+    const isLasting = (error.code === "UNAUTHENTICATED" || isAhead) && !asksToReconnect(error);
     if ((isLasting && itinerary.hasTriedAll) || Date.now() + pause + BACKOFF_FIRST_MS >= deadline) throw error;
     await setTimeout(pause, undefined, { signal }).catch(() => {});
     signal?.throwIfAborted();
@@ -210,7 +214,9 @@ export class Pool {
     if (lease.abandoned) return unreachable(endpoint, SILENT);
     if (!lease.isSent && failure.code === status.DEADLINE_EXCEEDED) return unreachable(endpoint, "timed out while connecting");
     if (failure.code === status.UNAVAILABLE && !isFromAnnals(failure)) lease.markBroken();
-    return fromStatus(failure, call.source?.() ?? call.requests()[0], endpoint);
+    const error = fromStatus(failure, call.source?.() ?? call.requests()[0], endpoint);
+    if (error.code !== "DEADLINE_EXCEEDED" || call.database === undefined || error.hint) return error;
+    return new AnnalsError(error.kind, error.code, error.message, { hint: READ_TIMEOUT_HINT, details: error.details });
   }
 
   async #headers(deadline: number, signal?: AbortSignal): Promise<Record<string, string>> {

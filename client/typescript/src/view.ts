@@ -6,7 +6,7 @@ import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError } from "./errors.js";
 import { entityForm, isIdText } from "./forms.js";
-import { LATEST, basisOf, checkReadLevel, type ReadLevel, type SessionBases } from "./freshness.js";
+import { basisOf, checkReadLevel, freshness, type ReadLevel, type SessionBases } from "./freshness.js";
 import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
 import type { Chunk } from "./generated/annals/v1/value_pb.js";
@@ -41,7 +41,9 @@ export interface Context {
   attempt?: Attempt;
 }
 
-type ReadBasis = Pick<ResultHeader, "incarnation" | "basisT">;
+type ReadBasis = Pick<ResultHeader, "incarnation" | "basisT" | "mark">;
+/** The clock and `SessionBases.count` before a request was built. */
+type Start = { time: number; count: number };
 /** Returns the fields of a request other than its database. */
 type Fields = (transaction?: TransactionState) => object;
 type DatabaseValue = Omit<Init<typeof DatabaseValueSchema>, "$typeName">;
@@ -108,11 +110,11 @@ export class View {
     const { speculated = [], withInstantMs = BigInt(Date.now()), ...rest } = this.#current();
     const database = { ...rest, withInstantMs, speculated: [...speculated, encode.transaction(data)] };
     const request = { database, answerBytes: MESSAGE_BYTES };
-    const { incarnation, basisT, reports } = await this.unary<q.SpeculateResponse>(READS.speculate, request);
-    this.note(incarnation, basisT);
+    const { incarnation, basisT, mark, reports } = await this.unary<q.SpeculateResponse>(READS.speculate, request);
+    this.note({ incarnation, t: basisT, mark });
     // With a fixed basis and clock, every read of the view sees the same entity ids.
     const readLevel = { level: { case: "exactlyT", value: basisT } } as const;
-    const pinned = { ...database, incarnation, readLevel, seenIncarnation: undefined };
+    const pinned = { ...database, incarnation, readLevel, seenIncarnation: undefined, seenMark: mark };
     const report = uncommittedReport(reports.at(-1));
     return { view: new View(this.pool, this.context, pinned, this.options), report };
   }
@@ -173,14 +175,9 @@ export class View {
     return this.#rows("log", () => ({ start: first, end: last }));
   }
 
-  /** @internal Advances the session basis. */
-  note(incarnation: Uint8Array, t: bigint): void {
-    if (incarnation.length && !this.#value.speculated) this.context.bases.advance(this.name, { incarnation, t });
-  }
-
-  /** @internal */
-  protected requiredBasis(): Basis | undefined {
-    return this.context.bases.required(this.name, this.options.readLevel, this.context.token);
+  /** @internal See `SessionBases.advance`. */
+  note(basis: Basis, covered?: number): void {
+    if (basis.incarnation.length && !this.#value.speculated) this.context.bases.advance(this.name, basis, covered);
   }
 
   /** @internal */
@@ -205,19 +202,24 @@ export class View {
     text?: string,
   ): Promise<R> {
     const send = async (transaction?: TransactionState) => {
-      const [database, startedAt] = [this.#current(transaction), performance.now()];
+      const [start, database] = [this.#start(), this.#current(transaction)];
       const response = await this.unary<R>(method, { database, answerBytes: MESSAGE_BYTES, ...fields }, text);
-      if (method === READS.speculate) this.note(response.incarnation, response.basisT);
-      else this.#noteRead(response, database, startedAt);
+      if (method === READS.speculate) this.note({ incarnation: response.incarnation, t: response.basisT, mark: response.mark });
+      else this.#noteRead(response, database, start);
       return response;
     };
     return this.context.attempt ? this.context.attempt.read(send) : send();
   }
 
-  #noteRead({ incarnation, basisT }: ReadBasis, { readLevel, transaction }: DatabaseValue, startedAt: number): void {
+  #start(): Start {
+    return { time: performance.now(), count: this.context.bases.count };
+  }
+
+  #noteRead({ incarnation, basisT: t, mark }: ReadBasis, { readLevel, transaction }: DatabaseValue, start: Start): void {
     // The writes of a transaction have the t after its snapshot.
-    this.note(incarnation, transaction?.writes?.length ? basisT - 1n : basisT);
-    if (incarnation.length && readLevel?.level?.case === "linearizable") this.context.bases.confirm(this.name, startedAt);
+    if (transaction) return this.note(transaction.writes?.length ? { incarnation, t: t - 1n } : { incarnation, t, mark });
+    this.note({ incarnation, t, mark }, start.count);
+    if (incarnation.length && readLevel?.level?.case === "linearizable") this.context.bases.confirm(this.name, start.time);
   }
 
   #rejectInTransaction(method: string, hint: string): void {
@@ -243,12 +245,10 @@ export class View {
 
   #current(transaction?: TransactionState): DatabaseValue {
     if (transaction) return { ...this.#value, transaction };
-    const basis = this.requiredBasis();
-    if (!basis || this.#value.speculated) return this.#value;
-    if (basis === LATEST) return { ...this.#value, readLevel: { level: { case: "linearizable", value: {} } } };
-    const readLevel = { level: { case: "atLeastT", value: basis.t } } as const;
-    // V8 is many times faster when a spread comes last. A value that is not speculated has neither of these fields.
-    return { readLevel, seenIncarnation: basis.incarnation, ...this.#value };
+    if (this.#value.speculated) return this.#value;
+    const required = this.context.bases.required(this.name, this.options.readLevel, this.context.token);
+    // V8 is many times slower with two spreads.
+    return Object.assign(freshness(required), this.#value);
   }
 
   async #entities<T>(method: DescMethod, fields: { pattern?: string }, entities: readonly Entity[]): Promise<(T | null)[]> {
@@ -278,12 +278,12 @@ export class View {
     const call = this.call({ method: READS.read, requests, source: () => value, restarts: true });
     let header: ResultHeader | undefined;
     let parts: Part[] = [];
-    const startedAt = performance.now();
+    const start = this.#start();
     for await (const { message } of this.pool.drive<q.ReadResponse>(call, this.options)) {
       if (message.case === "header") [header, parts] = [message.value, []];
       if (message.case === "chunk" && header) parts.push({ header, chunk: message.value });
       if (message.case !== "trailer") continue;
-      if (header) this.#noteRead(header, value.database, startedAt);
+      if (header) this.#noteRead(header, value.database, start);
       return { parts, transactionToken: message.value.transactionToken };
     }
     throw new Error("a result ended without a trailer");
@@ -292,12 +292,12 @@ export class View {
   /** Fetches the first chunk. Its resume token fixes the basis of every database, so the rest has the same rows each time. */
   async #readHead(kind: string, fields: { query?: string }, own: boolean): Promise<Head> {
     const value = { database: this.#current(), options: STREAM_OPTIONS, ...fields };
-    const startedAt = performance.now();
+    const start = this.#start();
     const requests = () => [{ request: { case: kind, value } }];
     const call = this.call({ method: READS.readChunk, requests, source: () => value, text: fields.query });
     const { header, chunk, trailer } = await run<q.ReadChunkResponse>(this.pool, call, this.options);
     if (!header) throw new AnnalsError("fault", "INTERNAL", "the result has no header");
-    if (own) this.#noteRead(header, value.database, startedAt);
+    if (own) this.#noteRead(header, value.database, start);
     const parts = chunk ? [{ header, chunk }] : [];
     if (trailer) return { parts };
     if (!chunk) throw new AnnalsError("fault", "INTERNAL", "the result has neither a chunk nor a trailer");

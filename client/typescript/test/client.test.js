@@ -188,20 +188,33 @@ test("read tokens and levels apply to reads and subscriptions of another client"
   const [db, client] = [await database(), await connect({ profile: server.profile })];
   t.after(() => client.close());
   const other = client.database(db.name);
-  const next = db.readToken.replace(/\d+$/, (basis) => Number(basis) + 1);
   const firstRows = async (handle) => {
     for await (const { rows } of handle.subscribe(NUMBERS)) return rows;
   };
-  const waiting = Promise.all([other.atLeast(next).query(NUMBERS).all(), firstRows(other.atLeast(next))]);
   assert.deepEqual(await firstRows(other), []);
-  assert.equal((await db.transact([{ "p/n": 1 }])).readToken, next);
-  assert.deepEqual(await waiting, [[1], [1]]);
+  const session = other.withOptions({ readLevel: "session" }).atLeast((await db.transact([{ "p/n": 1 }])).readToken);
+  assert.deepEqual(await Promise.all([session.query(NUMBERS).all(), firstRows(session)]), [[1], [1]]);
+  // The database has never had this t, as after a rollback.
+  assert.deepEqual(await session.atLeast(`${db.readToken.split(".")[0]}.999`).query(NUMBERS).all(), [1]);
   const latest = other.withOptions({ readLevel: "linearizable" });
   assert.deepEqual(await firstRows(latest), [1]);
   // A maximum staleness relies on this: a read of the past also reports the current basis.
   const { readToken, t: basis } = await db.transact([{ "p/n": 2 }]);
   assert.deepEqual(await latest.asOf(basis - 1).query(NUMBERS).all(), [1]);
-  assert.equal(other.readToken, readToken);
+  assert.equal(other.readToken.split(".", 2).join(), readToken.split(".", 2).join());
+});
+
+test("follow starts at its call or at a position", async () => {
+  const db = await database();
+  const first = async (log) => {
+    for await (const transaction of log) return transaction;
+  };
+  const log = db.follow();
+  const reports = await db.pipeline([[], []]);
+  const { t, position } = await first(log);
+  assert.deepEqual([t, (await first(db.follow(position))).t], reports.map(({ t }) => t));
+  await assert.rejects(first(db.follow("")), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(first(db.atLeast(`${"1".repeat(32)}.1`).follow(1)), { code: "DIVERGED" });
 });
 
 test("closing a client closes the sockets that are still connecting", { timeout: 60_000 }, async (t) => {

@@ -8,7 +8,7 @@ const incarnation = new Uint8Array(16).fill(0xab);
 const token = (t) => `${"ab".repeat(16)}.${t}`;
 const conflict = () => new AnnalsError("conflict", "TX_CONFLICT", "changed");
 const pulled = (...bytes) => [{ incarnation, basisT: 9n, values: [], transactionToken: Uint8Array.from(bytes) }];
-const COMMITTED = [{ report: { incarnation, t: 5n, tx: 5n, instantMs: 0n, tempids: [] } }];
+const COMMITTED = [{ report: { incarnation, t: 5n, tx: 5n, instantMs: 0n, tempids: [] }, replayed: true }];
 const part = (kind, value) => ({ message: { case: kind, value } });
 const ROW = [
   part("header", { incarnation, basisT: 9n }),
@@ -131,6 +131,23 @@ test("no read escapes its transaction", async () => {
 
 const levels = (sent) => sent.map(({ database: { readLevel: { level } } }) => (level.case === "atLeastT" ? level.value : level.case));
 
+test("reads are linearizable by default, also with a read token, and always have a level", async () => {
+  const { db, sent } = scripted(Array(4).fill(pulled()));
+  for (const handle of [db.withOptions({ readLevel: "session" }), db, db.history(), db.atLeast(token(99))]) await handle.entity(1);
+  assert.deepEqual(levels(sent), [0n, "linearizable", "linearizable", "linearizable"]);
+});
+
+test("a rollback lowers the session to what was seen during the call", async () => {
+  const note = (t, mark) => db.note({ incarnation, t, mark });
+  const { db, sent } = scripted([() => note(12n, 3n) ?? pulled(), pulled()]);
+  note(30n, 1n);
+  note(29n, 2n);
+  await db.entity(1);
+  assert.equal(db.readToken, token("12.0000000000000003"));
+  await db.withOptions({ readLevel: "session" }).entity(1);
+  assert.deepEqual([levels(sent)[1], sent[1].database.seenMark], [12n, 3n]);
+});
+
 test("a maximum staleness is linearizable once per interval, and otherwise reads the session basis", async (t) => {
   const { db, sent } = scripted(Array(5).fill(pulled()), { maxStalenessMs: 100 });
   let now;
@@ -142,12 +159,12 @@ test("a maximum staleness is linearizable once per interval, and otherwise reads
 });
 
 test("a read token constrains only its handle, and never weakens the session", async () => {
-  const { db, sent } = scripted(Array(5).fill(pulled()));
+  const { db, sent } = scripted(Array(5).fill(pulled()), "session");
   for (const cookie of [token(99), undefined, "", token(1), `${"1".repeat(32)}.1`]) await db.atLeast(cookie).asOf(1).entity(1);
   assert.deepEqual(levels(sent), [99n, 9n, 9n, 9n, "linearizable"]);
   assert.deepEqual(sent[0].database.seenIncarnation, incarnation);
   assert.deepEqual([db.atLeast(token(99)).readToken, db.readToken], [token(99), token(9)]);
-  for (const cookie of ["x", token(-1), token("1\n"), token(2n ** 64n), token(1).toUpperCase(), [token(1)]]) {
+  for (const cookie of ["x", token(-1), token("1\n"), token("1.f"), token(2n ** 64n), token(1).toUpperCase(), [token(1)]]) {
     assert.throws(() => db.atLeast(cookie), { code: "INVALID_ARGUMENT" });
   }
 });

@@ -53,9 +53,9 @@ async function lockstep(db, transactions) {
 
 /** Converts a snapshot or a followed transaction. `row` makes an array of a row. */
 function step(value, row) {
-  const { t, error, datoms, entities, entered, left } = value;
+  const { t, position, error, datoms, entities, entered, left } = value;
   if (error) return { t, error: error.code };
-  if (datoms) return { t, datoms: encoded(datoms) };
+  if (datoms) return { t, position, datoms: encoded(datoms) };
   const rows = entities ? [...entities.values()].flat() : value.rows;
   const [all, added, removed] = [rows, value.added, value.removed].map((some) => encoded(some.map(row)));
   return { t, rows: all, added, removed, entered: encoded(entered), left: encoded(left) };
@@ -150,6 +150,7 @@ const OPERATIONS = {
     await disconnect();
     const accessKey = r.access_key_file ? () => readFile(r.access_key_file, "utf8") : r.access_key;
     options = { profile: r.profile, accessKey, timeoutMs: r.timeout_ms, routeByDatabase: r.route_by_database };
+    options.readLevel = r.read_level;
     client = await connect(options);
   },
   async load(r) {
@@ -219,7 +220,7 @@ const OPERATIONS = {
   unsubscribe: (r) => streams.get(r.name).stream.close(),
   submit: (r) => Promise.all(r.transactions.map((data) => session.transact(data).then(({ t }) => t, ({ code }) => code))),
   follow(r, db) {
-    streams.set(r.name, { stream: db.follow(r.after_t) });
+    streams.set(r.name, { stream: db.follow(r.position ?? r.after_t) });
   },
   async next(r) {
     const { stream, row } = streams.get(r.name);

@@ -3,6 +3,7 @@ import { setImmediate } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import * as encode from "../dist/encode.js";
+import { SessionBases } from "../dist/freshness.js";
 import { ResultShape } from "../dist/generated/annals/v1/common_pb.js";
 import { LiveRequestSchema, LiveResponseSchema } from "../dist/generated/annals/v1/live_pb.js";
 import { LiveSession } from "../dist/live/session.js";
@@ -43,7 +44,8 @@ export function scripted(context, settings = {}) {
       connection.opened((bytes) => requests.push(parseRequest(bytes)));
     },
   };
-  const session = new LiveSession(new LiveStream(carrier, { database: "db", timeoutMs: 600_000, ...settings }));
+  const clientBasis = new SessionBases().of("db", "session");
+  const session = new LiveSession(new LiveStream(carrier, { database: "db", timeoutMs: 600_000, clientBasis, ...settings }));
   context.after(() => session.close());
   return { session, server };
 }

@@ -49,14 +49,14 @@ test("reads advance the session basis, but only to a commit", async (t) => {
   for (const read of [count, (tx) => tx.query(BOOKINGS, "a").all()]) {
     const { readToken } = await writer.transact([{ "p/room": "a" }]);
     await db.runTransaction(read);
-    assert.equal(db.readToken, readToken);
+    assert.equal(db.readToken.split(".", 2).join(), readToken.split(".", 2).join());
     const aborts = async (tx) => {
       tx.transact([{ "p/room": "a" }]);
       await read(tx);
       throw new Error("roll back");
     };
     await assert.rejects(db.runTransaction(aborts), /roll back/);
-    assert.equal(db.readToken, readToken);
+    assert.equal(db.readToken.split(".", 2).join(), readToken.split(".", 2).join());
   }
 });
 
@@ -74,7 +74,7 @@ test("a transaction reads its own writes, and reports the final ids", async () =
     assert.deepEqual(await tx.query(change, tx.asOf(t)).all(), [[0, 1]]);
     return tx;
   });
-  assert.equal(db.readToken, report.readToken);
+  assert.equal(db.readToken.split(".", 2).join(), report.readToken.split(".", 2).join());
   assert.deepEqual(await db.pull("[:p/room :p/n]", report.tempids.new), { "p/room": "a", "p/n": 7 });
 });
 
@@ -127,7 +127,7 @@ test("an aborted preview advances the session basis to its snapshot", async (t) 
     throw new RangeError((await tx.preview()).t);
   };
   await assert.rejects(client.database(writer.name).runTransaction(aborts), RangeError);
-  assert.equal(client.database(writer.name).readToken, writer.readToken);
+  assert.equal(client.database(writer.name).readToken.split(".", 2).join(), writer.readToken.split(".", 2).join());
 });
 
 test("a conflict with an own commit ends the retries, even if the commit is not awaited", async (t) => {

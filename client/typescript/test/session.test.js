@@ -1,6 +1,7 @@
 // The live session against a scripted server.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
+import { SessionBases } from "../dist/freshness.js";
 import { uuid } from "../dist/decode.js";
 import { ResultShape } from "../dist/generated/annals/v1/common_pb.js";
 import { AnnalsError, Uuid } from "../dist/index.js";
@@ -58,7 +59,7 @@ test("a reconnection resumes from the last complete update", async (t) => {
   server.part({ changes: [splice(1, 0, 1, [], { resumeToken: Uint8Array.of(4) })] });
   dropped.close();
   const { open, subscribe, unsubscribe } = await server.reconnect();
-  assert.deepEqual([open.database.incarnation, open.database.readLevel.level.value], [INCARNATION, 3n]);
+  assert.deepEqual([open.database.seenIncarnation, open.database.readLevel.level.value], [INCARNATION, 3n]);
   assert.deepEqual([subscribe.map(({ resumeToken }) => [...resumeToken]), unsubscribe], [[[3]], []]);
   assert.deepEqual([session.state, session.error.code], ["reconnecting", "DRAINING"]);
   server.update(5, [reset(1, [[1]])]);
@@ -246,20 +247,36 @@ test("30 seconds of silence cause a reconnection, and an overloaded server gets 
 });
 
 test("subscriptions see the client's writes, and updates advance its basis", async (t) => {
-  let seen = { incarnation: INCARNATION, t: 5n };
-  const { session, server } = scripted(t, { clientBasis: { get: () => seen, advance: (basis) => (seen = basis) } });
+  const clientBasis = new SessionBases().of("db", "session");
+  clientBasis.advance({ incarnation: INCARNATION, t: 5n });
+  const { session, server } = scripted(t, { clientBasis });
   session.subscribe("a");
   await settled();
   const { seenIncarnation, readLevel } = server.requests[0].open.database;
   assert.deepEqual([seenIncarnation, readLevel.level.value], [INCARNATION, 5n]);
   server.update(6);
-  assert.equal(seen.t, 6n);
+  assert.equal(clientBasis.get().t, 6n);
   for (const [incarnation, expected] of [[INCARNATION, 9n], [new Uint8Array(16), 6n]]) {
-    seen = { incarnation, t: 9n };
+    clientBasis.advance({ incarnation, t: 9n });
     session.subscribe("b");
     await settled();
     assert.equal(server.requests.at(-1).atLeastT, expected);
   }
+});
+
+test("a session is linearizable by default, and its subscriptions do not wait for a lost basis", async (t) => {
+  const { session, server } = scripted(t, { clientBasis: new SessionBases().of("db") });
+  session.subscribe("a");
+  await settled();
+  server.update(30);
+  const { open: { database }, atLeastT } = await server.reconnect();
+  assert.deepEqual([database.readLevel.level.case, database.incarnation.length, atLeastT], ["linearizable", 0, 0n]);
+  server.update(2);
+  session.subscribe("b");
+  session.transact([]).catch(() => {});
+  await settled();
+  assert.deepEqual([session.t, server.requests.at(-1).atLeastT], [2, 2n]);
+  assert.deepEqual((await server.reconnect()).open.database.incarnation, INCARNATION);
 });
 
 test("transaction ids are distinct version 7 UUIDs with the current time", (t) => {

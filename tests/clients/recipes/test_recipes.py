@@ -116,7 +116,7 @@ def test_an_outbox_has_a_message_for_each_commit(db: Database) -> None:
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 def test_forked_workers_use_the_client_of_their_parent(db: Database, email: str) -> None:
-    assert recipes.plan_of(email, db.read_token) == "free"
+    assert recipes.plan_of(email) == "free"
     with multiprocessing.get_context("fork").Pool(2) as workers:
-        token = db.transact([annalsdb.patch(("user/email", email), {"user/plan": "paid"})]).read_token
-        assert workers.starmap_async(recipes.plan_of, [(email, token)] * 4).get(60) == ["paid"] * 4
+        db.transact([annalsdb.patch(("user/email", email), {"user/plan": "paid"})])
+        assert workers.map_async(recipes.plan_of, [email] * 4).get(60) == ["paid"] * 4

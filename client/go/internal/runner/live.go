@@ -39,12 +39,16 @@ func (l *live) execute(db *annals.Database, q request) (any, error) {
 	case "submit":
 		return l.submit(q.Transactions), nil
 	case "follow":
-		l.logs[q.Name], _ = iter.Pull2(db.Follow(ctx, q.AfterT))
+		log := db.Follow(ctx, q.AfterT)
+		if q.Position != "" {
+			log = db.FollowFrom(ctx, q.Position)
+		}
+		l.logs[q.Name], _ = iter.Pull2(log)
 	case "next":
 		if next := l.logs[q.Name]; next != nil {
 			transaction, err, _ := next()
 			datoms := each(transaction.Datoms, func(d annals.Datom) any { return tagged([]any{d.E, d.A, d.V, d.Tx, d.Added}) })
-			return object{"t": transaction.T, "datoms": datoms}, err
+			return object{"t": transaction.T, "position": transaction.Position, "datoms": datoms}, err
 		}
 		return l.next(q.Name)
 	}

@@ -36,12 +36,14 @@ type request struct {
 	Entities      []any
 	MinIntervalMS int   `json:"min_interval_ms"`
 	AfterT        int64 `json:"after_t"`
+	Position      string
 
 	Steps []request
 	Via   string
 	Abort bool
 
-	RouteByDatabase bool `json:"route_by_database"`
+	RouteByDatabase bool   `json:"route_by_database"`
+	ReadLevel       string `json:"read_level"`
 	DBs             []string
 	Clients, Tasks  int
 	Stop            bool
@@ -141,8 +143,8 @@ func (r *runner) execute(q request) (result any, err error) {
 	case "run_transaction":
 		return r.runTransaction(q)
 	case "read_token":
-		if _, t, found := strings.Cut(r.client.Database(q.DB).ReadToken(), "."); found {
-			return strconv.Atoi(t)
+		if parts := strings.Split(r.client.Database(q.DB).ReadToken(), "."); len(parts) > 1 {
+			return strconv.Atoi(parts[1])
 		}
 		return nil, nil
 	case "whoami":
@@ -189,6 +191,9 @@ func connect(q request) (*annals.Client, error) {
 	options := []annals.Option{annals.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)}
 	if q.Profile != "" {
 		options = append(options, annals.WithProfileFile(q.Profile))
+	}
+	if q.ReadLevel == "session" {
+		options = append(options, annals.WithReadLevel(annals.ReadSession))
 	}
 	if q.RouteByDatabase {
 		options = append(options, annals.WithRoutingByDatabase())

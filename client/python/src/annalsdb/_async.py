@@ -28,7 +28,7 @@ from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
-from annalsdb._freshness import ReadLevel, Seen, checked_level
+from annalsdb._freshness import ReadLevel, Seen, checked_level, format_token
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
 from annalsdb._multiplex import END_TIMEOUT_S
 from annalsdb._nesting import committing
@@ -65,7 +65,7 @@ def connect_async(
     key: FilePath | None = None,
     access_key: str | Callable[[], str | Awaitable[str]] | None = None,
     timeout: float | None = 60,
-    read_level: ReadLevel = "session",
+    read_level: ReadLevel = "linearizable",
     multiplex: bool = True,
     route_by_database: bool = False,
 ) -> AsyncClient:
@@ -81,11 +81,11 @@ def connect_async(
 class AsyncClient:
     """Connections to a cluster. Create one with `connect_async` and share it between tasks and event loops.
 
-    Calls are spread over the peer servers and retried when one fails. Reads see everything that this client has
-    written or read before.
+    Calls are spread over the peer servers and retried when one fails. At every read level, reads see everything
+    that this client has written or read before.
     """
 
-    def __init__(self, pool: Pool, read_level: ReadLevel = "session") -> None:
+    def __init__(self, pool: Pool, read_level: ReadLevel = "linearizable") -> None:
         self._pool, self._seen, self._read_level = pool, Seen(), checked_level(read_level)
 
     async def __aenter__(self) -> AsyncClient:
@@ -231,7 +231,7 @@ class AsyncDatabase(AsyncView, Generic[F]):  # noqa: UP046 (F is covariant)
         return AsyncDatabase(self._pool, self._source.at_least(token))
 
     def with_read_level(self, level: ReadLevel) -> AsyncDatabase[F]:
-        """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
+        """Returns a handle that reads at `"linearizable"`, `"session"` or a maximum staleness (a `timedelta`)."""
         return AsyncDatabase(self._pool, self._source.with_level(level))
 
     def typed[U](self, schema: type[Schema[U]]) -> AsyncDatabase[U]:
@@ -273,7 +273,7 @@ class AsyncDatabase(AsyncView, Generic[F]):  # noqa: UP046 (F is covariant)
                         raise
                 finally:
                     retries.end(state.scope)
-                for pause in retries.pauses(state.scope, conflict, self._source.newest()[0]):
+                for pause in retries.pauses(state.scope, conflict, self._source.newest().incarnation):
                     await asyncio.sleep(pause)
 
     async def transact(self, data: Forms[F], *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
@@ -322,16 +322,25 @@ class AsyncDatabase(AsyncView, Generic[F]):  # noqa: UP046 (F is covariant)
         """
         return AsyncLiveSession(self._pool, Session(self._source, min_interval, on_state))
 
-    def follow(self, after_t: int | None = None) -> AsyncGenerator[Transaction]:
-        """Yields every transaction after `after_t` and waits for more, resuming after a failure without gap or repeat.
+    def follow(self, after_t: int | str | None = None) -> AsyncGenerator[Transaction]:
+        """Yields every transaction after a `position`, a read token or a `t`, or else after this call. It is endless.
 
-        Without `after_t`, it starts at the current basis when the iteration begins.
+        It resumes after a failure without a gap or a repetition. If a restore or a rollback has lost the position, or a
+        transaction that was yielded, it raises `DIVERGED`. A bare `t` cannot be checked, so store positions.
         """
-        return drive(self._pool, Follow(self._source, after_t))
+        if after_t is not None:
+            return drive(self._pool, Follow(self._source, after_t))
+        sync = self._source.sync(None, None, format_token)
+        return self._follow_from(PendingRead(lambda: _run(self._pool, sync), self._pool.pending_reads))
+
+    async def _follow_from(self, position: PendingRead[str]) -> AsyncGenerator[Transaction]:
+        async with aclosing(drive(self._pool, Follow(self._source, await position.result()))) as transactions:
+            async for transaction in transactions:
+                yield transaction
 
     async def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
-        return await _run(self._pool, self._source.sync(t, timeout))
+        return await _run(self._pool, self._source.sync(t, timeout, lambda basis: basis.t))
 
 
 class _AsyncTxView(AsyncView):

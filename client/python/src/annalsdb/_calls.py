@@ -15,18 +15,18 @@ from google.protobuf.wrappers_pb2 import UInt32Value
 
 from annalsdb import _access, _encode
 from annalsdb._errors import AnnalsError, Incorrect, add_tx_id
-from annalsdb._freshness import parse_token
+from annalsdb._freshness import Basis, parse_token
 from annalsdb._outcomes import UnknownIds, is_final, unknown_outcome
 from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
-from annalsdb._proto.common_pb2 import ResultHeader, TransactionReport
+from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._results import Batch, Report
 from annalsdb._routes import Route
 from annalsdb._values import TxData
 
-Note = Callable[[bytes, int], None]
-"""Records an incarnation and a `t` that the client has seen."""
-Committed = Callable[[TransactionReport], Report]
-"""Records and decodes the report of a commit."""
+Note = Callable[[Basis], None]
+"""Records a basis that the client has seen."""
+Committed = Callable[[transact_pb2.TransactResponse], Report]
+"""Records and decodes the response to a commit."""
 
 MESSAGE_BYTES = 64 << 20
 _WINDOW_TRANSACTIONS, _WINDOW_BYTES = 1024, 8 << 20
@@ -142,7 +142,7 @@ class Call[T](ABC):
         """Makes later reads include the state that an error depends on."""
         if self.note and (token := error.details.get("read_token")):
             with suppress(Incorrect):
-                self.note(*parse_token(token))
+                self.note(parse_token(token))
 
     @contextmanager
     def cancellable(self) -> Iterator[None]:
@@ -252,7 +252,7 @@ class Transact(Commits):
 
     def accept(self, response: Any) -> list[Report]:
         self.done = True
-        return [self._finish(response.report)]
+        return [self._finish(response)]
 
     def pending_tx_id(self) -> bytes:
         return self._request.tx_id
@@ -301,7 +301,7 @@ class Read(Call[Batch]):
     def accept(self, response: Any) -> list[Batch]:
         if self._header is None:
             self._header = response.header
-            self._note(response.header.incarnation, response.header.basis_t)
+            self._note(basis_of(response.header))
         elif response.HasField("header") and self.method is READ_CHUNK:
             self.method = READ
         self.done = self._is_complete = response.HasField("trailer")
@@ -354,7 +354,7 @@ class Pipeline(Commits):
         self._pending.popleft()
         self._committed += 1
         self.done = not self._pending
-        return [self._finish(response.committed.report)]
+        return [self._finish(response.committed)]
 
     def final(self, error: AnnalsError) -> AnnalsError:
         error = super().final(error)
@@ -368,6 +368,11 @@ class Pipeline(Commits):
         with suppress(IndexError):  # Another thread may be receiving the last report.
             return self._pending[0].transaction.tx_id
         return None
+
+
+def basis_of(message: Any) -> Basis:
+    """Returns the basis of a header, an update or the response to a read."""
+    return Basis(message.incarnation, message.basis_t, message.mark)
 
 
 def whoami() -> Call[_access.Identity]:

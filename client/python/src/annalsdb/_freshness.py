@@ -5,27 +5,42 @@ import re
 import threading
 import time
 from datetime import timedelta
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from annalsdb._errors import Incorrect, InvalidType
 from annalsdb._outcomes import UnknownIds
 from annalsdb._runtimes import watch_forks
 
-ReadLevel = Literal["session", "linearizable"] | timedelta
+ReadLevel = Literal["linearizable", "session"] | timedelta
 """How fresh a read must be. A `timedelta` is a maximum staleness. Every level includes the client's own writes."""
 
-type Basis = tuple[bytes, int]
-"""An incarnation and a `t`."""
+
+class Basis(NamedTuple):
+    """A state of a database and its history. Its text is a read token or a position; see docs/design/positions.md."""
+
+    incarnation: bytes = b""
+    t: int = 0
+    mark: int = 0
+    """Distinguishes the transactions that have had this `t`. 0 if it is unknown."""
+
+
+class _Observation(NamedTuple):
+    basis: Basis
+    number: int
+
 
 # No database has this incarnation, so a peer server that still knows the name catches up before it reads.
-DELETED = bytes(16)
+DELETED = Basis(bytes(16))
 
 
 class Seen:
-    """The newest `t` that a client has seen of each database. Reads wait for it, so they see the client's writes."""
+    """The bases that a client has seen of each database. Reads include the newest, so they see the client's writes."""
 
     def __init__(self) -> None:
-        self.newest: dict[str, Basis] = {}
+        self.count = 0
+        """How many bases have been noted."""
+        self._observations: dict[str, list[_Observation]] = {}
+        """In the order of arrival, and only those with a greater `t` than all later ones."""
         self.confirmed_at: dict[str, float] = {}
         """The start of a linearizable read whose basis `newest` includes."""
         self.changed: str | None = None
@@ -37,12 +52,26 @@ class Seen:
     def after_fork(self) -> None:
         self._lock = threading.Lock()
 
-    def note(self, name: str, incarnation: bytes, t: int) -> None:
-        """A database that was deleted and created again has a new incarnation, and its `t` starts over."""
+    def newest(self, name: str) -> Basis:
+        observations = self._observations.get(name)
+        return observations[0].basis if observations else Basis()
+
+    def note(self, name: str, basis: Basis, covered: int = 0) -> None:
+        """Records a basis that had to include the first `covered` ones. Those beyond it were lost in a rollback."""
+        if not basis.incarnation:
+            return
         with self._lock:
-            known, known_t = self.newest.get(name, (b"", 0))
-            if incarnation and (incarnation != known or t > known_t):
-                self.newest[name] = (incarnation, t)
+            kept = []
+            for known, number in self._observations.get(name, ()):
+                if known.incarnation != basis.incarnation:
+                    break
+                if known.t > basis.t and number > covered:
+                    kept.append(_Observation(known, number))
+                elif known.t == basis.t and not basis.mark:
+                    basis = known
+            # `count` is read without the lock, so it changes last.
+            self._observations[name] = [*kept, _Observation(basis, self.count + 1)]
+            self.count += 1
 
     def satisfies(self, name: str, level: ReadLevel) -> bool:
         """Whether `newest` is fresh enough. A request cannot have both a maximum staleness and a minimum `t`."""
@@ -53,22 +82,24 @@ class Seen:
 
 def checked_level(level: ReadLevel) -> ReadLevel:
     """Validates a read level."""
-    if level in ("session", "linearizable") or (isinstance(level, timedelta) and level >= timedelta(0)):
+    if level in ("linearizable", "session") or (isinstance(level, timedelta) and level >= timedelta(0)):
         return level
-    raise ValueError(f"a read level is 'session', 'linearizable' or a timedelta of at least zero, not {level!r}")
+    raise ValueError(f"a read level is 'linearizable', 'session' or a timedelta of at least zero, not {level!r}")
 
 
-def format_token(incarnation: bytes, t: int) -> str:
+def format_token(basis: Basis) -> str:
     """Returns the read token of a basis, which is empty if there is no basis."""
-    return "" if incarnation in (b"", DELETED) else f"{incarnation.hex()}.{t}"
+    if basis.incarnation in (b"", DELETED.incarnation):
+        return ""
+    return f"{basis.incarnation.hex()}.{basis.t}" + (f".{basis.mark:016x}" if basis.mark else "")
 
 
-def parse_token(token: str) -> Basis:
-    """Parses an untrusted read token."""
-    hint = "pass the read_token of a report or a database, or None"
+def parse_token(token: str, what: str = "read token") -> Basis:
+    """Parses an untrusted read token or position."""
+    hint = "pass the read_token of a report or a database, or the position of a transaction"
     if not isinstance(token, str):
-        raise InvalidType("INVALID_ARGUMENT", "the read token is not a string", hint)
-    parts = re.fullmatch(r"([0-9a-f]{32})\.([0-9]{1,20})", token)
+        raise InvalidType("INVALID_ARGUMENT", f"the {what} is not a string", hint)
+    parts = re.fullmatch(r"([0-9a-f]{32})\.([0-9]{1,20})(?:\.([0-9a-f]{16}))?", token)
     if not parts or int(parts[2]) >= 2**64:
-        raise Incorrect("INVALID_ARGUMENT", "the read token is malformed", hint)
-    return bytes.fromhex(parts[1]), int(parts[2])
+        raise Incorrect("INVALID_ARGUMENT", f"the {what} is malformed", hint)
+    return Basis(bytes.fromhex(parts[1]), int(parts[2]), int(parts[3] or "0", 16))

@@ -212,11 +212,12 @@ def subscribe(
     source.reject_in_transaction("subscribe")
     key = None
     if len(pool.sessions) >= _MAX_UNSHARED_SESSIONS:
-        # A subscription that joins a stream can only wait for the session basis.
-        if source.floors or not source.seen.satisfies(source.name, source.level):
+        # A subscription that joins a stream has the level of that stream, and no read token.
+        is_linearizable = source.level == "linearizable"
+        if not is_linearizable and (source.floors or not source.seen.satisfies(source.name, source.level)):
             catch_up()
-        source = Source(source.name, source.seen, source.view)
-        key = (source, source.newest()[0], min_interval)
+        source = Source(source.name, source.seen, source.view, "linearizable" if is_linearizable else "session")
+        key = (source, source.newest().incarnation, min_interval)
         for session in list(pool.sessions):
             if session.share_key == key:
                 with suppress(AnnalsError):  # It has just ended.

@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from types import FrameType
 
 from annalsdb._errors import AnnalsError, Incorrect
+from annalsdb._freshness import parse_token
 from annalsdb._results import Report
 
 _HINT = "write through tx and pass it to helpers, or commit after run_transaction has returned"
@@ -25,7 +26,8 @@ class Scope:
         self.parent: Scope | None = next(_open_scopes(), None)
         self.is_open = True
         self.has_commits = False
-        self.read_tokens: set[str] = set()
+        self.commits: set[tuple[bytes, str]] = set()
+        """The incarnation and the `t` of each."""
         self.in_flight: set[object] = set()
 
     @contextmanager
@@ -40,7 +42,7 @@ class Scope:
     def check(self, conflict: AnnalsError, incarnation: bytes) -> None:
         """Raises `NESTED_COMMIT` if one of these commits has caused a conflict in the database of that incarnation."""
         for t in (*conflict.details.get("conflicts", "").split(), conflict.details.get("t")):
-            if t and f"{incarnation.hex()}.{t}" in self.read_tokens:
+            if t and (incarnation, t) in self.commits:
                 message = f"the transaction conflicts with a commit that its own function has made, at t {t}"
                 hint = f"that commit stands, and a retry would repeat it; {_HINT}"
                 raise Incorrect("NESTED_COMMIT", message, hint, {"t": t}) from conflict
@@ -53,7 +55,8 @@ def committing() -> Iterator[Callable[[Report], Report]]:
 
     def record(report: Report) -> Report:
         for each in scopes:
-            each.read_tokens.add(report.read_token)
+            if report.read_token:
+                each.commits.add((parse_token(report.read_token).incarnation, str(report.t)))
         return report
 
     for each in scopes:

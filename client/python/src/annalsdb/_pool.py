@@ -53,6 +53,9 @@ _LOOPBACK_OPTIONS = (("grpc.enable_http_proxy", 0),)
 _INLINE_OPTIONS = (("SingleThreadedUnaryStream", 1),)
 # A result stream holds one of the server's 256 workers while it is not read. Further results are fetched in chunks.
 _MAX_RESULT_STREAMS = 128
+_READ_TIMEOUT_HINT = (
+    'increase the timeout; if the transactors have no majority, the read level "session" reads possibly stale data'
+)
 # gRPC treats a deadline that overflows its clock as expired.
 MAX_TIMEOUT_SECONDS = 1e6
 # The server sends something every 10 seconds on an endless stream.
@@ -333,8 +336,9 @@ class Attempts:
         if not (is_sent_away and self._call.endless and error.code == "DRAINING"):
             self._connection.route.rest(now, is_lost=is_sent_away or error.code in ("UNREACHABLE", "DRAINING"))
         pause = self._connections.fail_over(self._routed, _requested_delay(error), now)
-        hopeless = self._routed.rounds > 0 and error.code in ("UNAUTHENTICATED", "BASIS_NOT_REACHED")
-        hopeless &= not is_sent_away
+        # Another server may accept the certificate or have the t of `as_of`, but waiting does not help.
+        is_lasting = error.code == "UNAUTHENTICATED" or (error.code == "BASIS_NOT_REACHED" and "as-of" in error.details)
+        hopeless = self._routed.rounds > 0 and is_lasting and not is_sent_away
         if self._call.endless:
             hopeless &= error.code == "UNAUTHENTICATED" and not self._progressed
         if hopeless or now + pause + BACKOFF_FIRST_S >= self._deadline:
@@ -362,7 +366,10 @@ class Attempts:
             return unreachable(endpoint, f"the stream was silent for {SILENCE_S:g} s" if failure else "stream ended")
         if not self._is_sent and failure.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
             return unreachable(endpoint, "timed out while connecting")
-        return from_rpc(failure, self._call.source(), endpoint)
+        error = from_rpc(failure, self._call.source(), endpoint)
+        if error.code == "DEADLINE_EXCEEDED" and self._call.database and not error.hint:
+            return type(error)(error.code, error.message, _READ_TIMEOUT_HINT, error.details)
+        return error
 
     def resume(self) -> None:
         """Raises the latest failure if its pause took so long that no time is left for another attempt."""

@@ -1,14 +1,15 @@
 """Builds the call for each operation. The synchronous and the asynchronous client differ only in how they drive it."""
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
+from functools import partial
 from typing import Any, Literal
 from uuid import UUID
 
 from annalsdb import _calls, _decode, _encode, _results
-from annalsdb._calls import MESSAGE_BYTES, Call, CatalogChange, Pipeline, Read, Transact, Unary
+from annalsdb._calls import MESSAGE_BYTES, Call, CatalogChange, Pipeline, Read, Transact, Unary, basis_of
 from annalsdb._edn import query_text
 from annalsdb._errors import Unsupported
 from annalsdb._forms import entity_form
@@ -44,7 +45,7 @@ class Source:
     seen: Seen
     view: common_pb2.DatabaseValue | None = None
     """Everything but the name, and the read level unless a speculation pins it."""
-    level: ReadLevel = "session"
+    level: ReadLevel = "linearizable"
     floors: tuple[Basis, ...] = ()
     """From read tokens. They are untrusted, so they never enter `seen`."""
     tx: TxState | None = None
@@ -58,7 +59,7 @@ class Source:
         return replace(self, floors=(*self.floors, parse_token(token))) if token else self
 
     def read_token(self) -> str:
-        return format_token(*(self._minimum() or self.newest()))
+        return format_token(self._minimum() or self.newest())
 
     def within(self, tx: TxState) -> Source:
         return Source(self.name, self.seen, tx=tx)
@@ -89,41 +90,38 @@ class Source:
         options = database_pb2.DatabaseOptions(schema_flexibility=flexibility, keep_history=keep_history)
         request = database_pb2.CreateDatabaseRequest(name=self.name, options=options, if_not_exists=exist_ok)
         return CatalogChange(
-            _calls.CREATE, request, None, lambda r: self._note_change(r.database.incarnation, r.database.t)
+            _calls.CREATE, request, None, lambda r: self._note_change(Basis(r.database.incarnation, r.database.t))
         )
 
     def delete(self) -> Call[None]:
         request = database_pb2.DeleteDatabaseRequest(name=self.name)
-        return CatalogChange(_calls.DELETE, request, None, lambda _: self._note_change(DELETED, 0))
+        return CatalogChange(_calls.DELETE, request, None, lambda _: self._note_change(DELETED))
 
-    def sync(self, t: int | None, timeout: float | None) -> Call[int]:
-        def finish(response: database_pb2.SyncResponse) -> int:
-            self.note(response.incarnation, response.t)
-            return response.t
+    def sync[T](self, t: int | None, timeout: float | None, result: Callable[[Basis], T]) -> Call[T]:
+        def finish(response: database_pb2.SyncResponse) -> T:
+            note(basis := Basis(response.incarnation, response.t, response.mark))
+            return result(basis)
 
+        note = self.covering_note() if t is None else self.note
         request = database_pb2.SyncRequest(database=self.name, t=_encode.unsigned("t", t))
         return Unary(_calls.SYNC, request, timeout, finish)
 
     def transact(self, data: TxData, tx_id: UUID | None, timeout: float | None) -> Call[Report]:
         request = self._transact_request(_encode.transaction(data), tx_id)
-        return Transact(request, timeout, self.committed, self.seen.unknown_ids).noting(self.note)
+        return Transact(request, timeout, self._commit_note(), self.seen.unknown_ids).noting(self.note)
 
     def commit(self, tx: TxState) -> Call[Report]:
         state = common_pb2.TransactionState(token=tx.token, writes=tx.writes)
         request = self._transact_request(common_pb2.TransactionData(transaction=state), None)
-        return Commit(request, self.committed, self.seen.unknown_ids, tx).noting(self.note)
-
-    def committed(self, message: common_pb2.TransactionReport) -> Report:
-        self.note(message.incarnation, message.t)
-        return _results.report(message)
+        return Commit(request, self._commit_note(), self.seen.unknown_ids, tx).noting(self.note)
 
     def preview(self, tx: TxState, timeout: float | None) -> Call[Report]:
         def finish(response: query_pb2.SpeculateResponse) -> Report:
-            self.note(response.incarnation, response.basis_t)
+            self.note(basis_of(response))
             return _results.report(response.reports[-1], committed=False)
 
         request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
-        self._fill(request.database)
+        self.fill(request.database)
         call = Unary(_calls.SPECULATE, request, timeout, finish).noting(self.note).reading(self.name)
         return TxRead(call, tx, list(tx.writes) or [_encode.transaction([])], [request.database])
 
@@ -136,7 +134,7 @@ class Source:
         )
 
     def pipeline(self, timeout: float | None) -> Pipeline:
-        pipeline = Pipeline(self.name, timeout, self.committed, self.seen.unknown_ids)
+        pipeline = Pipeline(self.name, timeout, self._commit_note(), self.seen.unknown_ids)
         pipeline.note = self.note
         return pipeline
 
@@ -145,14 +143,14 @@ class Source:
         self.reject_in_transaction("speculate")
         request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
         value = request.database
-        self._fill(value)
+        self.fill(value)
         if not value.speculated:
             value.with_instant_ms = time.time_ns() // 1_000_000
         value.speculated.append(_encode.transaction(data))
 
         def finish(response: query_pb2.SpeculateResponse) -> tuple[Source, Report]:
-            self.note(response.incarnation, response.basis_t)
-            value.incarnation, value.seen_incarnation = response.incarnation, b""
+            self.note(basis_of(response))
+            value.incarnation, value.seen_incarnation, value.seen_mark = response.incarnation, b"", response.mark
             value.read_level.exactly_t = response.basis_t
             return replace(self, view=value), _results.report(response.reports[-1], committed=False)
 
@@ -171,7 +169,7 @@ class Source:
         self.reject_in_transaction("explain")
         request = query_pb2.ExplainRequest(analyze=analyze)
         request.query.query = query_text(query)
-        self._fill(request.query.database)
+        self.fill(request.query.database)
         put_inputs(request.query, args)
         call = Unary(_calls.EXPLAIN, request, timeout, lambda response: str(response.text))
         return call.noting(self.note).reading(self.name)
@@ -196,19 +194,28 @@ class Source:
         first, last = (None if point is None else _encode.time_point(point) for point in (start, end))
         return self._read("log", query_pb2.LogRequest(start=first, end=last), None, timeout)
 
-    def note(self, incarnation: bytes, t: int) -> None:
-        self.seen.note(self.name, incarnation, t)
+    def note(self, basis: Basis) -> None:
+        self.seen.note(self.name, basis)
 
-    def newest(self) -> tuple[bytes, int]:
-        return self.seen.newest.get(self.name, (b"", 0))
+    def covering_note(self) -> _calls.Note:
+        """Returns `note` for a request that is built afterwards, and whose response includes the session basis."""
+        return partial(self.seen.note, self.name, covered=self.seen.count)
 
-    def fill_resumed(self, value: common_pb2.DatabaseValue, incarnation: bytes, t: int) -> None:
-        """Describes this source for a stream that continues from `t`, or for a new one if `incarnation` is empty."""
-        self._fill(value)
-        if incarnation:
-            seen_incarnation, seen_t = self.newest()
-            value.incarnation, value.seen_incarnation = incarnation, b""
-            value.read_level.at_least_t = max(t, seen_t) if seen_incarnation == incarnation else t
+    def newest(self) -> Basis:
+        return self.seen.newest(self.name)
+
+    def fill(self, value: common_pb2.DatabaseValue) -> None:
+        """Describes this source in a request."""
+        if self.view is not None:
+            value.CopyFrom(self.view)
+        value.name = self.name
+        if value.speculated or self.tx:
+            return
+        minimum = self._minimum() if self.seen.satisfies(self.name, self.level) else None
+        if minimum is None:
+            value.read_level.linearizable.SetInParent()
+        else:
+            value.seen_incarnation, value.read_level.at_least_t, value.seen_mark = minimum
 
     def _index(
         self, index: Index, mode: query_pb2.DatomsMode, values: list[Any], limit: int | None, timeout: float | None
@@ -234,8 +241,8 @@ class Source:
         inner.options.CopyFrom(_OPTIONS)
         if limit is not None:
             inner.options.limit = _encode.unsigned("limit", limit)
-        self._fill(inner.database)
-        read = Read(request, timeout, self._read_note(inner.database) if own else lambda *_: None)
+        note = self._fill_read(inner.database)
+        read = Read(request, timeout, note if own else lambda _: None)
         read.text = inner.query if kind == "query" else None
         return self.pinned()._recorded(read, inner.database, *(inner.inputs[at].database for at in inputs))
 
@@ -243,13 +250,12 @@ class Source:
         self, method: _calls.Method, request: Any, entities: Iterable[Entity], timeout: float | None
     ) -> Call[list[Any]]:
         def finish(response: query_pb2.PullResponse) -> list[Any]:
-            note(response.incarnation, response.basis_t)
+            note(basis_of(response))
             values = [_decode.value(value) for value in response.values]
             # Any id resolves, even one without datoms.
             return [None if method is _calls.ENTITY and x and list(x) == ["db/id"] else x for x in values]
 
-        self._fill(request.database)
-        note = self._read_note(request.database)
+        note = self._fill_read(request.database)
         request.entity_refs.extend([_encode.entity_ref(entity) for entity in entities])
         request.answer_bytes = MESSAGE_BYTES
         read = Unary(method, request, timeout, finish)
@@ -260,39 +266,41 @@ class Source:
         read.note, read.database = self.note, self.name
         return TxRead(read, self.tx, self.tx.writes[: self.write_count], values) if self.tx else read
 
-    def _fill(self, value: common_pb2.DatabaseValue) -> None:
-        if self.view is not None:
-            value.CopyFrom(self.view)
-        value.name = self.name
-        if value.speculated or self.tx:
-            return
-        minimum = self._minimum() if self.seen.satisfies(self.name, self.level) else None
-        if minimum is None:
-            value.read_level.linearizable.SetInParent()
-        elif minimum[0]:
-            value.seen_incarnation, value.read_level.at_least_t = minimum
-
     def _minimum(self) -> Basis | None:
         """Returns the latest of the session basis and the floors, or `None` if their incarnations differ."""
         bases = (self.newest(), *self.floors)
         latest = max(bases)
-        return latest if all(incarnation in (b"", latest[0]) for incarnation, _ in bases) else None
+        return latest if all(basis.incarnation in (b"", latest.incarnation) for basis in bases) else None
 
-    def _note_change(self, incarnation: bytes, t: int) -> None:
+    def _note_change(self, basis: Basis) -> None:
         self.seen.changed = self.name
-        self.note(incarnation, t)
+        self.note(basis)
 
-    def _read_note(self, value: common_pb2.DatabaseValue) -> _calls.Note:
-        """Returns the function that records the basis of a read of `value`, as far as it is committed."""
+    def _commit_note(self) -> _calls.Committed:
+        """Returns the function that records the commits of a call. A replayed one may precede the call."""
 
-        def note(incarnation: bytes, t: int) -> None:
-            if incarnation and not value.speculated:
+        def committed(response: transact_pb2.TransactResponse) -> Report:
+            report, note = response.report, self.note if response.replayed else covering_note
+            note(Basis(report.incarnation, report.t, report.mark))
+            return _results.report(report)
+
+        covering_note = self.covering_note()
+        return committed
+
+    def _fill_read(self, value: common_pb2.DatabaseValue) -> _calls.Note:
+        """Fills `value`, and returns the function that records the basis of a read of it, if that is committed."""
+
+        def note(basis: Basis) -> None:
+            if self.tx:
                 # The writes of a transaction have the t after its snapshot.
-                self.note(incarnation, t - 1 if value.transaction.writes else t)
+                self.note(Basis(basis.incarnation, basis.t - 1) if value.transaction.writes else basis)
+            elif basis.incarnation and not value.speculated:
+                covering_note(basis)
                 if value.read_level.HasField("linearizable"):
                     self.seen.confirmed_at[self.name] = started
 
-        started = time.monotonic()
+        started, covering_note = time.monotonic(), self.covering_note()
+        self.fill(value)
         return note
 
 
@@ -302,7 +310,7 @@ def put_inputs(request: Any, args: Sequence[Any], tx: TxState | None = None) -> 
         if isinstance(argument, Handle):
             if argument._source.tx is not tx:
                 raise ValueError("a query cannot combine a view of a transaction with a view from outside it")
-            argument._source._fill(request.inputs.add().database)
+            argument._source.fill(request.inputs.add().database)
         elif isinstance(argument, Edn):
             request.inputs.add().edn = argument.text
         else:

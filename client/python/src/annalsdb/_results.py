@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from annalsdb import _decode
-from annalsdb._freshness import format_token
+from annalsdb._freshness import Basis, format_token
 from annalsdb._models import model_of
 from annalsdb._patterns import is_pull
 from annalsdb._proto import common_pb2 as pb
@@ -61,7 +61,7 @@ class Report:
 def report(message: pb.TransactionReport, committed: bool = True) -> Report:
     """Decodes a report."""
     tempids = {tempid.name: tempid.entity for tempid in message.tempids}
-    token = format_token(message.incarnation, message.t) if committed else ""
+    token = format_token(Basis(message.incarnation, message.t, message.mark)) if committed else ""
     instant = _decode.instant(message.instant_ms)
     return Report(message.t, message.tx, instant, tempids, message.datoms, token)
 

@@ -9,9 +9,10 @@ from itertools import count
 from typing import Any, Literal, NamedTuple, Protocol
 from uuid import UUID
 
-from annalsdb import _calls, _encode
+from annalsdb import _calls, _encode, _results
 from annalsdb._edn import query_text
 from annalsdb._errors import AnnalsError, Busy, Fault, Interrupted, Unavailable, add_tx_id, from_status
+from annalsdb._freshness import Basis
 from annalsdb._proto import live_pb2 as pb
 from annalsdb._proto.common_pb2 import TransactionReport
 from annalsdb._requests import ROW_FORMAT, Source, put_inputs
@@ -88,8 +89,12 @@ class Stream:
     """What a session discards when its connection fails: unsent commands, and an incomplete update."""
 
     signal: Signal
-    opened_at: tuple[bytes, int]
+    note: _calls.Note
+    """Records the basis of an update."""
+    opened_at: Basis
     """The client's basis when the stream was opened."""
+    incarnation: bytes = b""
+    """That of its updates, once there is one."""
     ended: bool = False
     subscribe: dict[int, pb.Subscription] = field(default_factory=dict)
     unsubscribe: list[int] = field(default_factory=list)
@@ -196,7 +201,8 @@ class Session(_calls.Call[None]):
             outcome = self._unknown_outcome(write, self.timed_out()) if write.sent else self.timed_out()
         if isinstance(outcome, Exception):
             raise outcome
-        return self._source.committed(outcome)
+        self._source.note(Basis(outcome.incarnation, outcome.t, outcome.mark))
+        return _results.report(outcome)
 
     @contextmanager
     def waiting_for(self, write: Write) -> Iterator[None]:
@@ -219,7 +225,8 @@ class Session(_calls.Call[None]):
 
     def timed_out(self) -> Interrupted:
         cause = f"; the session is {self.state} after {self.error}" if self.error else ""
-        return Interrupted("DEADLINE_EXCEEDED", f"no update in time{cause}")
+        hint = self.error.hint if isinstance(self.error, AnnalsError) else None
+        return Interrupted("DEADLINE_EXCEEDED", f"no update in time{cause}", hint)
 
     def close(self, failure: Exception | None = None, only_if_empty: bool = False) -> None:
         """Ends the session, and with it every subscription and every wait for a transaction."""
@@ -259,9 +266,12 @@ class Session(_calls.Call[None]):
         request = pb.LiveRequest(open=pb.LiveOpen(min_interval_ms=self._min_interval_ms, row_format=ROW_FORMAT))
         with self._lock:
             self._end_stream()
-            stream = Stream(signal, self._source.newest())
+            stream = Stream(signal, self._source.covering_note(), self._source.newest())
             self._stream, stream.ended = None if self.done else stream, self.done
-            self._source.fill_resumed(request.open.database, self._incarnation, self._t)
+            self._source.fill(request.open.database)
+            # A restored database could not report the outcome of a transaction that was sent to its predecessor.
+            if any(write.in_doubt for write in self._in_flight.values()):
+                request.open.database.incarnation = self._incarnation
             request.subscribe.extend(entry.message for entry in self._entries.values())
             for write in self._in_flight.values():
                 write.message.resent = write.in_doubt
@@ -277,9 +287,9 @@ class Session(_calls.Call[None]):
             stream.signal.clear()
             request = pb.LiveRequest(unsubscribe=stream.unsubscribe, subscribe=stream.subscribe.values())
             stream.unsubscribe, stream.subscribe = [], {}
-            incarnation, t = newest = self._source.newest()
-            if request.subscribe and newest != stream.opened_at and self._incarnation in (b"", incarnation):
-                request.at_least_t = t
+            newest = self._source.newest()
+            if request.subscribe and newest != stream.opened_at and stream.incarnation in (b"", newest.incarnation):
+                request.at_least_t = newest.t
             self._admit(request)
             return request if request.ByteSize() else None
 
@@ -291,7 +301,7 @@ class Session(_calls.Call[None]):
                 stream.staged[entry] = _changed(entry, stream.staged.get(entry), change)
         stream.outcomes += response.outcomes
         if response.HasField("advance"):
-            self._source.note(response.advance.incarnation, response.advance.basis_t)
+            stream.note(_calls.basis_of(response.advance))
             with self._lock:
                 self._publish(stream, response.advance)
             self._set_state("connected")
@@ -322,7 +332,8 @@ class Session(_calls.Call[None]):
         """Applies a complete update. Consumers need the lock, so they see all of it or nothing."""
         if self.done:
             return
-        self._incarnation, self._t, self.error = advance.incarnation, advance.basis_t, None
+        self._incarnation = stream.incarnation = advance.incarnation
+        self._t, self.error = advance.basis_t, None
         for entry, staged in stream.staged.items():
             if entry.closed or entry.failure:
                 continue

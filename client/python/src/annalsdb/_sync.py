@@ -17,7 +17,7 @@ from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
-from annalsdb._freshness import ReadLevel, Seen, checked_level
+from annalsdb._freshness import ReadLevel, Seen, checked_level, format_token
 from annalsdb._live import Driver, LiveSession, Subscription, subscribe
 from annalsdb._nesting import committing
 from annalsdb._pipeline import Feed, in_background
@@ -46,7 +46,7 @@ def connect(
     key: FilePath | None = None,
     access_key: str | Callable[[], str] | None = None,
     timeout: float | None = 60,
-    read_level: ReadLevel = "session",
+    read_level: ReadLevel = "linearizable",
     multiplex: bool = True,
     route_by_database: bool = False,
 ) -> Client:
@@ -62,7 +62,8 @@ def connect(
     `access_key` (or `$ANNALS_ACCESS_KEY`) is an access key or a JWT, which is used instead of a certificate. For a
     token that expires, pass a function. It is called before every request, so it should cache its token.
 
-    `read_level` is the default for all reads; see `Database.with_read_level`.
+    By default, a read includes every transaction that was acknowledged before it, and needs a majority of the
+    transactors. With `read_level="session"` it needs none, but may miss the commits of other clients.
 
     A busy client sends its concurrent short reads on a shared stream. If a proxy must see each call, pass
     `multiplex=False`.
@@ -78,11 +79,11 @@ def connect(
 class Client:
     """Connections to a cluster. Create one with `connect` and share it between threads.
 
-    Calls are spread over the peer servers and retried when one fails. Reads see everything that this client has
-    written or read before.
+    Calls are spread over the peer servers and retried when one fails. At every read level, reads see everything
+    that this client has written or read before.
     """
 
-    def __init__(self, pool: Pool, read_level: ReadLevel = "session") -> None:
+    def __init__(self, pool: Pool, read_level: ReadLevel = "linearizable") -> None:
         self._pool, self._seen, self._read_level = pool, Seen(), checked_level(read_level)
 
     def __enter__(self) -> Client:
@@ -152,7 +153,7 @@ class View(Handle):
 
     def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
         """Subscribes to a query, on a live session that the client opens and closes."""
-        catch_up = partial(_run, self._pool, self._source.sync(None, None))
+        catch_up = partial(_run, self._pool, self._source.sync(None, None, format_token))
         return subscribe(self._pool, self._source, _session.query(query, args), min_interval, catch_up)
 
     def explain(self, query: Query, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
@@ -216,7 +217,7 @@ class Database(View, Generic[F]):  # noqa: UP046 (F is covariant)
         return Database(self._pool, self._source.at_least(token))
 
     def with_read_level(self, level: ReadLevel) -> Database[F]:
-        """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
+        """Returns a handle that reads at `"linearizable"`, `"session"` or a maximum staleness (a `timedelta`)."""
         return Database(self._pool, self._source.with_level(level))
 
     def typed[U](self, schema: type[Schema[U]]) -> Database[U]:
@@ -256,7 +257,7 @@ class Database(View, Generic[F]):  # noqa: UP046 (F is covariant)
                         raise
                 finally:
                     retries.end(state.scope)
-                for pause in retries.pauses(state.scope, conflict, self._source.newest()[0]):
+                for pause in retries.pauses(state.scope, conflict, self._source.newest().incarnation):
                     time.sleep(pause)
 
     def transact(self, data: Forms[F], *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
@@ -317,16 +318,18 @@ class Database(View, Generic[F]):  # noqa: UP046 (F is covariant)
         """
         return LiveSession(self._pool, Session(self._source, min_interval, on_state))
 
-    def follow(self, after_t: int | None = None) -> Generator[Transaction]:
-        """Yields every transaction after `after_t` and waits for more, resuming after a failure without gap or repeat.
+    def follow(self, after_t: int | str | None = None) -> Generator[Transaction]:
+        """Yields every transaction after a `position`, a read token or a `t`, or else after this call. It is endless.
 
-        Without `after_t`, it starts at the current basis when the iteration begins.
+        It resumes after a failure without a gap or a repetition. If a restore or a rollback has lost the position, or a
+        transaction that was yielded, it raises `DIVERGED`. A bare `t` cannot be checked, so store positions.
         """
-        return Driver(self._pool, Follow(self._source, after_t)).results()
+        after = _run(self._pool, self._source.sync(None, None, format_token)) if after_t is None else after_t
+        return Driver(self._pool, Follow(self._source, after)).results()
 
     def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
-        return _run(self._pool, self._source.sync(t, timeout))
+        return _run(self._pool, self._source.sync(t, timeout, lambda basis: basis.t))
 
 
 class Tx(View, Generic[F]):  # noqa: UP046 (F is covariant)

@@ -44,6 +44,11 @@ export class Outbox {
     private readonly onRejection: (error: AnnalsError) => void,
   ) {}
 
+  /** Whether a new connection repeats a transaction that an earlier one may have committed. */
+  get isInDoubt(): boolean {
+    return this.#inFlight.some(({ resent, caller }) => resent && caller);
+  }
+
   /** Neither the transaction nor a later one is sent before `after` has resolved. */
   add(data: TxData, txId: Uint8Array, after?: Promise<unknown>): Promise<Report> {
     const resent = this.unknownIds.has(txId);

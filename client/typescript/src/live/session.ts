@@ -44,7 +44,7 @@ export class LiveSession<S extends Schema = Untyped> implements Disposable {
     return this.#stream.error;
   }
 
-  /** The basis of the latest update, at which `current` is the result of every subscription. It never decreases. */
+  /** The basis of the latest update, at which `current` is the result of every subscription. Only a restore lowers it. */
   get t(): number | undefined {
     return this.#stream.basis && Number(this.#stream.basis.t);
   }

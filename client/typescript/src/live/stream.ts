@@ -4,14 +4,14 @@
  */
 import { create, toBinary, type MessageInitShape as Init } from "@bufbuild/protobuf";
 import { AnnalsError, embeddedError } from "../errors.js";
-import { basisOf } from "../freshness.js";
+import { basisOf, freshness } from "../freshness.js";
 import * as pb from "../generated/annals/v1/live_pb.js";
 import { committing, outsideTransactions } from "../nesting.js";
 import { UnknownIds } from "../outcomes.js";
 import { isMove, isTransient } from "../retry.js";
 import type { Report } from "../transactions.js";
 import type { TxData } from "../values.js";
-import { databaseValue, newest, type Basis, type ClientBasis } from "./basis.js";
+import { sameBytes, type Basis, type ClientBasis } from "./basis.js";
 import { concatenate, type Carrier } from "./carrier.js";
 import { Link, broken, parseResponse } from "./link.js";
 import { Listeners } from "./listeners.js";
@@ -39,7 +39,7 @@ export interface StreamSettings {
   minIntervalMs?: number;
   /** The time that a transaction may take, including reconnections. */
   timeoutMs: number;
-  clientBasis?: ClientBasis;
+  clientBasis: ClientBasis;
   /** Those of the client, if the session belongs to one. */
   unknownIds?: UnknownIds;
   /** Returns what a new transaction must wait for, if anything. */
@@ -162,11 +162,12 @@ export class LiveStream {
     if (parts.length) this.#link.send(concatenate(parts));
   }
 
-  /** The basis that the connection was opened with may be of an earlier incarnation, which only `open` can express. */
+  /** The basis that the connection was opened with may be lost or of an earlier incarnation, which only `open` can express. */
   #atLeastT(): bigint {
-    const seen = this.settings.clientBasis?.get();
-    if (this.basis) return newest(this.basis, seen);
-    return seen && seen !== this.#openedWith ? seen.t : 0n;
+    const seen = this.settings.clientBasis.get();
+    const reached = this.state === "connected" ? this.basis : undefined;
+    if (!reached) return seen && seen !== this.#openedWith ? seen.t : 0n;
+    return seen && seen.t > reached.t && sameBytes(seen.incarnation, reached.incarnation) ? seen.t : reached.t;
   }
 
   #start(): void {
@@ -179,9 +180,10 @@ export class LiveStream {
   #connect(): void {
     clearTimeout(this.#backoff);
     if (this.state === "closed") return;
+    const note = this.settings.clientBasis.covering();
     const link: Link = new Link(parseResponse, {
       opened: () => this.#open(),
-      update: (responses, advance) => this.#update(responses, advance),
+      update: (responses, advance) => this.#update(responses, advance, note),
       failed: (error) => this.#failed(link, error),
     });
     this.#link = link;
@@ -190,19 +192,20 @@ export class LiveStream {
 
   #open(): void {
     const { database: name, minIntervalMs = 0, clientBasis } = this.settings;
-    this.#openedWith = clientBasis?.get();
-    const initial = this.basis ? undefined : clientBasis?.initial?.();
-    const database = databaseValue(name, this.basis, initial ?? this.#openedWith);
+    this.#openedWith = clientBasis.get();
+    // A restored database could not report the outcome of a transaction that was sent to its predecessor.
+    const incarnation = this.#outbox.isInDoubt ? this.basis?.incarnation : undefined;
+    const database = { name, incarnation, ...freshness(clientBasis.required()) };
     this.#unsent.unsubscribe = [];
     this.#unsent.subscribe = new Set(Array.from(this.#entries.values(), ({ message }) => message));
     const open = { database, minIntervalMs: Math.ceil(minIntervalMs), rowFormat: ROW_FORMAT };
     this.#flush([request({ open }), ...this.#outbox.resend()]);
   }
 
-  #update(responses: pb.LiveResponse[], { incarnation, basisT }: pb.LiveAdvance): void {
-    this.basis = { incarnation: Uint8Array.from(incarnation), t: basisT };
+  #update(responses: pb.LiveResponse[], { incarnation, basisT, mark }: pb.LiveAdvance, note: (basis: Basis) => void): void {
+    this.basis = { incarnation: Uint8Array.from(incarnation), t: basisT, mark };
     [this.state, this.error] = ["connected", undefined];
-    this.settings.clientBasis?.advance(this.basis);
+    note(this.basis);
     const changed = new Map<Entry, pb.LiveChange[]>();
     for (const change of responses.flatMap(({ changes }) => changes)) {
       const entry = this.#entries.get(change.id);
@@ -250,7 +253,7 @@ export class LiveStream {
 
   #noteError(error: unknown): void {
     const basis = basisOf(error);
-    if (basis) this.settings.clientBasis?.advance(basis);
+    if (basis) this.settings.clientBasis.advance(basis);
   }
 
   #notify(sinks: Sink[]): void {

@@ -61,8 +61,9 @@ def _network_cases(smoke: bool) -> list[cases.Case]:
             names.append("balancers")
         else:
             print("SKIPPED clients behind a load balancer: install haproxy")
-    outcomes = [case for case in cases.scripted("outcomes") if not smoke or case.id.startswith("outcomes/quick")]
-    return [*(case for name in names for case in cases.scripted(name)), *outcomes]
+    mixed = [*cases.scripted("outcomes"), *cases.scripted("recovery")]
+    mixed = [case for case in mixed if not smoke or "/quick" in case.id]
+    return [*(case for name in names for case in cases.scripted(name)), *mixed]
 
 
 def _start(servers: Servers, smoke: bool, in_process: str | None) -> str | None:

@@ -10,7 +10,7 @@ import edn
 from edn import Form
 from launcher import IS_LINUX, Servers, peak_memory_bytes, reserve_address, tls
 
-from . import balancer, faulty, keys, outcomes, pem, silent
+from . import balancer, faulty, keys, outcomes, pem, recovery, silent
 from .proxy import Proxy
 from .relay import Relay
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
@@ -38,13 +38,14 @@ def connect(
     detail: Form = None,
     timeout_ms: Form = TIMEOUT_MS,
     and_peers: Form = False,
+    read_level: Form = None,
 ) -> None:
     """Connects with a certificate of another `:role`, or `:to` something instead of the peer servers, or `:and-peers`.
 
     That is `:nobody`, `:one-peer`, `:relay`, `:proxy`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or one of
     these with a `:detail`: `:overloaded-server` first asks for a delay in the error detail of that name,
     `:holding-server` fails calls once so many are open, and `:silent-server` stops at that stage of a handshake. A
-    certificate with the role `:untrusted` is of another CA.
+    certificate with the role `:untrusted` is of another CA. `:read-level :session` replaces the default level.
     """
     servers = session.servers
     endpoints = [_address_of(session, plain(to), plain(detail))] if to else []
@@ -63,7 +64,7 @@ def connect(
         renew(session, role or "admin")
     profile = servers.directory / "case.toml"
     profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{credential}")
-    session.connect(profile, plain(timeout_ms))
+    session.connect(profile, plain(timeout_ms), plain(read_level))
 
 
 def reconnect(session: Session) -> None:
@@ -260,5 +261,6 @@ ACTIONS = {
         *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
         *(outcomes.lose_responses, outcomes.reject_retries, outcomes.lose_catalog_responses),
         *(pem.use_pem_text, pem.misplace_keys, pem.bypass_proxy),
+        *(recovery.use_own_server, recovery.save, recovery.roll_back, recovery.restore),
     )
 }

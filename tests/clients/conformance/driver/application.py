@@ -32,10 +32,12 @@ class Application:
         assert "ok" in response, f"{op} failed: {response}"
         return response["ok"]
 
-    def connect(self, fleet: Fleet, endpoints: list[str], routed: bool = False, timeout_ms: int = 60_000) -> None:
+    def connect(
+        self, fleet: Fleet, endpoints: list[str], routed: bool = False, timeout_ms: int = 60_000, **options: str
+    ) -> None:
         """Stops all earlier clients, and sets the arguments of new ones."""
         profile = str(fleet.profile_for(endpoints))
-        self.call("connect", profile=profile, timeout_ms=timeout_ms, route_by_database=routed)
+        self.call("connect", profile=profile, timeout_ms=timeout_ms, route_by_database=routed, **options)
 
     def load(self, tasks: int, clients: int = 1, databases: Sequence[str] = (DATABASE,), query: str = READ) -> None:
         """Starts clients that each run `tasks` queries at a time."""

@@ -127,9 +127,9 @@ def routing(fleet: Fleet, application: Application) -> None:
     _stop_load(application)
 
 
-def cut_off_in_list(fleet: Fleet, application: Application) -> None:
-    """A client that has seen a later transaction leaves a server that cannot get it."""
-    application.connect(fleet, fleet.endpoints_of("list"))
+def cut_off_in_list(fleet: Fleet, application: Application, **options: str) -> None:
+    """A client leaves a server that cannot get a transaction which its reads must include."""
+    application.connect(fleet, fleet.endpoints_of("list"), **options)
     application.load(tasks=4)
     _await_even_reads(fleet, application)
     fleet.link.is_cut = True
@@ -141,7 +141,7 @@ def cut_off_in_list(fleet: Fleet, application: Application) -> None:
 def cut_off_behind_balancer(fleet: Fleet, application: Application) -> None:
     """The server sends away a client that is not busy, and has no other way to learn of a later transaction."""
     fleet.balanced = fleet.gates[:1]
-    application.connect(fleet, fleet.endpoints_of("layer-4"))
+    application.connect(fleet, fleet.endpoints_of("layer-4"), read_level="session")
     application.call("query", query=READ)
     fleet.balanced = fleet.gates
     fleet.link.is_cut = True
@@ -149,6 +149,22 @@ def cut_off_behind_balancer(fleet: Fleet, application: Application) -> None:
     rows = partial(application.call, "query", query=WRITES)
     for _ in range(4):
         _await("the reader sees the write", rows, lambda found: len(found) == fleet.writes)
+
+
+def lagging_server(fleet: Fleet, application: Application) -> None:
+    """By default, a read includes the write of another client, although its server receives that late."""
+    application.connect(fleet, fleet.endpoints_of("list", 1))
+    fleet.link.delay_s = 0.3
+    for _ in range(3):
+        fleet.write()
+        found = application.call("query", query=WRITES)
+        assert len(found) == fleet.writes, f"the read has {len(found)} of {fleet.writes} writes"
+    application.call("live", min_interval_ms=0)
+    for name in "abc":
+        fleet.write()
+        application.call("subscribe", name=name, kind="query", query=WRITES)
+        found = application.call("next", name=name)["rows"]
+        assert len(found) == fleet.writes, f"the first snapshot has {len(found)} of {fleet.writes} writes"
 
 
 def added_server_reads(fleet: Fleet, application: Application) -> None:
@@ -222,6 +238,8 @@ CASES: dict[str, Callable[[Fleet, Application], None]] = {
     "balancing/slow-server": slow_server,
     "balancing/routing": routing,
     "balancing/cut-off-in-list": cut_off_in_list,
+    "balancing/cut-off-in-list-session": partial(cut_off_in_list, read_level="session"),
+    "balancing/lagging-server": lagging_server,
     "balancing/cut-off-behind-balancer": cut_off_behind_balancer,
     "balancing/added-server-reads": added_server_reads,
     "balancing/added-server-subscriptions": added_server_subscriptions,

@@ -17,7 +17,7 @@ from .runner import Runner
 Step = dict[str, Form]
 
 TIMEOUT_MS = 120_000
-CHECKS = ("expect", "error", "ordered", "or_error", "or_nil")
+CHECKS = ("expect", "error", "ordered", "or_error", "or_nil", "store")
 ROW_OPERATIONS = ("query", "datoms", "index_range", "log")
 VALUE_FIELDS = (
     *("data", "transactions", "with", "args", "entity", "entities"),
@@ -74,13 +74,21 @@ class Session:
             raise Mismatch(f"{{{shown}}}\n    got {json.dumps(response, ensure_ascii=False)[:1200]}")
         if "name" in step and "ok" in response:
             self._check_sequence(step["name"], response["ok"])
+        if "store" in step and "ok" in response:
+            self.variables[step["store"]] = response["ok"]["position"]
         return "error" in response
 
-    def connect(self, profile: object, timeout_ms: int = TIMEOUT_MS) -> None:
+    def connect(self, profile: object, timeout_ms: int = TIMEOUT_MS, read_level: str | None = None) -> None:
         """Gives the runner a new client."""
         target = self._target if profile == self.servers.profile else None
         where: Step = {"target": target} if target else {"profile": str(profile)}
-        self.call({"op": "connect", **where, "timeout_ms": {"long": str(timeout_ms)}})
+        level = {"read_level": read_level} if read_level else {}
+        self.call({"op": "connect", **where, **level, "timeout_ms": {"long": str(timeout_ms)}})
+
+    def allow_earlier_ts(self) -> None:
+        """Accepts any t in the next snapshot of each subscription, because transactions were lost."""
+        for snapshot in filter(None, self._snapshots.values()):
+            snapshot["t"] = 0
 
     def _request(self, step: Step) -> dict[str, Any]:
         request: dict[str, Any] = {"db": self.database}

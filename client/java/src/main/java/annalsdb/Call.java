@@ -240,6 +240,7 @@ final class Call<R extends Message> {
         boolean interrupted = failure.kind().equals("interrupted");
         boolean lost = interrupted || failure.code().equals("UNREACHABLE") || failure.code().equals("UNKNOWN_OUTCOME");
         if (interrupted && !wasSent) failure = Failure.unreachable("timed out while connecting");
+        if (lease.kind == Lease.Kind.READ) failure = failure.ofRead();
         // Another server may accept the certificate or have the requested t, but waiting does not help.
         boolean oneRound = failure.code().equals("UNAUTHENTICATED") || !endless
             && failure.code().equals("BASIS_NOT_REACHED") && end.status().getCode() == Status.Code.OUT_OF_RANGE;

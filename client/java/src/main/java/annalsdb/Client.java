@@ -23,8 +23,8 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * A set of connections to one cluster. It is thread-safe: create one per program. It spreads calls over the peer
- * servers, reads its own writes, and sends the current OpenTelemetry span as W3C trace context. Interrupting a thread
- * cancels its call.
+ * servers, reads the latest commit, and sends the current OpenTelemetry span as W3C trace context. Interrupting a
+ * thread cancels its call.
  */
 public final class Client implements AutoCloseable {
     final Pool pool;
@@ -36,7 +36,7 @@ public final class Client implements AutoCloseable {
 
     /** What a client shares with its copies at other read levels. */
     private static final class Session {
-        final Map<String, Basis> seen = new ConcurrentHashMap<>();
+        final Observations seen = new Observations();
         /** By database, the {@code nanoTime} at which the last successful sync started. */
         final Map<String, Long> syncedAt = new ConcurrentHashMap<>();
         final Outcomes outcomes = new Outcomes();
@@ -44,7 +44,7 @@ public final class Client implements AutoCloseable {
     }
 
     Client(Pool pool, Duration timeout) {
-        this(pool, timeout, ReadLevel.SESSION, new Session(), true, false);
+        this(pool, timeout, ReadLevel.LINEARIZABLE, new Session(), true, false);
     }
 
     private Client(Pool pool, Duration timeout, ReadLevel level, Session session, boolean multiplexes,
@@ -105,7 +105,7 @@ public final class Client implements AutoCloseable {
             throw Outcomes.ofCatalogChange(e, call.inDoubt && !e.code().equals("DB_EXISTS"));
         }
         session.lastChanged = name;
-        observe(name, created.getIncarnation(), created.getT());
+        session.seen.record(name, new Basis(created.getIncarnation(), created.getT(), 0), 0);
         return database(name);
     }
 
@@ -119,7 +119,7 @@ public final class Client implements AutoCloseable {
         }
         session.lastChanged = name;
         // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
-        observe(name, ByteString.copyFrom(new byte[16]), 0);
+        session.seen.record(name, new Basis(ByteString.copyFrom(new byte[16]), 0, 0), 0);
     }
 
     /** Returns the names of all databases in order. */
@@ -151,17 +151,12 @@ public final class Client implements AutoCloseable {
         pool.close();
     }
 
-    void observe(String name, ByteString incarnation, long t) {
-        if (incarnation.isEmpty()) return;
-        session.seen.merge(name, new Basis(incarnation, t), Basis::max);
+    Observations seen() {
+        return session.seen;
     }
 
     Outcomes outcomes() {
         return session.outcomes;
-    }
-
-    Basis observed(String name) {
-        return session.seen.get(name);
     }
 
     void synced(String name, long startedAt) {

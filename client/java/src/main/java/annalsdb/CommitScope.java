@@ -62,11 +62,10 @@ final class CommitScope {
      */
     void check(AnnalsException conflict, Basis seen, long deadline) throws InterruptedException {
         if (seen == null) return;
-        var readTokens = readTokens(deadline);
+        var committed = committedTs(seen, deadline);
         var details = conflict.details();
         for (String t : (details.getOrDefault("conflicts", "") + " " + details.getOrDefault("t", "")).split(" ")) {
-            if (!t.matches("[0-9]{1,18}")) continue;
-            if (!readTokens.contains(new Basis(seen.incarnation(), Long.parseLong(t)).token())) continue;
+            if (!committed.contains(t)) continue;
             var failure = new Failure("incorrect", "NESTED_COMMIT",
                 "the transaction conflicts with a commit that its own function has made, at t " + t,
                 "that commit stands, and a retry would repeat it; " + HINT, Map.of("t", t), "", "");
@@ -74,15 +73,17 @@ final class CommitScope {
         }
     }
 
-    private Set<String> readTokens(long deadline) throws InterruptedException {
-        var readTokens = new HashSet<String>();
+    private Set<String> committedTs(Basis seen, long deadline) throws InterruptedException {
+        var ts = new HashSet<String>();
         for (var commit : commits) {
             try {
-                readTokens.add(commit.get(deadline - System.nanoTime(), TimeUnit.NANOSECONDS).readToken());
+                Basis.tryParse(commit.get(deadline - System.nanoTime(), TimeUnit.NANOSECONDS).readToken())
+                    .filter(basis -> Basis.comparable(basis, seen))
+                    .ifPresent(basis -> ts.add(Long.toString(basis.t())));
             } catch (ExecutionException | CancellationException | TimeoutException noReport) {
                 // It has no t to compare.
             }
         }
-        return readTokens;
+        return ts;
     }
 }

@@ -45,8 +45,8 @@ import java.util.UUID;
 import java.util.function.Consumer;
 
 /**
- * An immutable, thread-safe view of one database. Every read includes at least what its {@link Client} has already
- * written or read. An entity is given as an id, a {@link Keyword} or a {@link Lookup}.
+ * An immutable, thread-safe view of one database. Reads are linearizable unless it has another {@link ReadLevel}. An
+ * entity is given as an id, a {@link Keyword} or a {@link Lookup}.
  */
 public final class Database implements DatabaseReader {
     /** The time limit is the longest that a server runs one stream. A longer result continues on another. */
@@ -122,7 +122,7 @@ public final class Database implements DatabaseReader {
      */
     public Database atLeast(String readToken) {
         if (readToken == null || readToken.isEmpty()) return this;
-        var basis = Basis.parse(readToken);
+        var basis = Basis.parse(readToken, "read token");
         var required = Basis.comparable(floor, basis) ? level : ReadLevel.LINEARIZABLE;
         return new Database(client, view, timeout, required, Basis.max(floor, basis), attempt);
     }
@@ -132,16 +132,17 @@ public final class Database implements DatabaseReader {
      * handle. It is "" if there is nothing to cover.
      */
     public String readToken() {
-        var basis = Basis.max(floor, client.observed(name()));
+        var basis = Basis.max(floor, observed());
         return basis == null ? "" : basis.token();
     }
 
     /** Makes later reads include every transaction that any client has committed so far, and returns the latest t. */
     public long sync() {
-        long started = System.nanoTime();
+        long started = System.nanoTime(), covered = seenCount();
         var request = SyncRequest.newBuilder().setDatabase(name()).build();
         var response = call("DatabaseService/Sync", SyncResponse.getDefaultInstance(), Map.of()).unary(request);
-        client.observe(name(), response.getIncarnation(), response.getT());
+        var reached = new Basis(response.getIncarnation(), response.getT(), response.getMark());
+        client.seen().record(name(), reached, covered);
         client.synced(name(), started);
         return response.getT();
     }
@@ -206,8 +207,9 @@ public final class Database implements DatabaseReader {
         var sources = Map.of("tx_data", data.getEdn());
         var call = call("TransactService/Transact", TransactResponse.getDefaultInstance(), sources);
         call.inDoubt = outcomes().isUnknown(id);
+        long covered = seenCount();
         try {
-            return committed(call.unary(() -> request.setResent(call.inDoubt).build()));
+            return committed(call.unary(() -> request.setResent(call.inDoubt).build()), covered);
         } catch (AnnalsException e) {
             throw outcomes().decide(e, id, call.inDoubt);
         }
@@ -242,8 +244,8 @@ public final class Database implements DatabaseReader {
         var sources = Map.of("database.speculated[" + last + "]", data.getEdn());
         var response = call("QueryService/Speculate", SpeculateResponse.getDefaultInstance(), sources)
             .unary(SpeculateRequest.newBuilder().setDatabase(value).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build());
-        observe(response.getIncarnation(), response.getBasisT());
-        value.clearSeenIncarnation().setIncarnation(response.getIncarnation())
+        observe(new Basis(response.getIncarnation(), response.getBasisT(), response.getMark()), 0);
+        value.clearSeenIncarnation().setIncarnation(response.getIncarnation()).setSeenMark(response.getMark())
             .getReadLevelBuilder().setExactlyT(response.getBasisT());
         return new Speculation(withView(value), Decoder.report(response.getReports(last)));
     }
@@ -251,11 +253,12 @@ public final class Database implements DatabaseReader {
     /** Runs a query. The arguments are the inputs other than {@code $}: values, {@link Edn} for rules, or databases. */
     @Override
     public Rows query(String query, Object... args) {
+        long covered = seenCount();
         var request = queryRequest(query, args);
         // The header describes the first database of the query, which may be one of the inputs.
         boolean own =
             request.getInputsList().stream().noneMatch(in -> in.hasDatabase() || in.getEdn().contains("#annals/db"));
-        return read(ReadRequest.newBuilder().setQuery(request), sources(request), own);
+        return read(ReadRequest.newBuilder().setQuery(request), sources(request), own, covered);
     }
 
     /** Returns the plan of a query as text. */
@@ -271,11 +274,13 @@ public final class Database implements DatabaseReader {
      */
     @Override
     public Map<Object, Object> pull(String pattern, Object entity) {
+        long covered = seenCount();
         var request = PullRequest.newBuilder().setDatabase(value()).setPattern(Encoder.text(pattern))
             .addEntityRefs(Encoder.entity(entity)).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var call = call("QueryService/Pull", PullResponse.getDefaultInstance(), Map.of("pattern", pattern));
         var response = multiplexable(call, pattern).unary(request);
-        finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
+        var basis = new Basis(response.getIncarnation(), response.getBasisT(), response.getMark());
+        finishRead(basis, response.getTransactionToken(), covered);
         return Decoder.entity(response.getValues(0));
     }
 
@@ -288,11 +293,13 @@ public final class Database implements DatabaseReader {
     /** Returns all attributes of an entity. The map is empty if there is no such entity. */
     @Override
     public Map<Object, Object> entity(Object entity) {
+        long covered = seenCount();
         var request = EntityRequest.newBuilder().setDatabase(value()).addEntityRefs(Encoder.entity(entity))
             .setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var call = call("QueryService/Entity", EntityResponse.getDefaultInstance(), Map.of());
         var response = multiplexable(call, "[*]").unary(request);
-        finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
+        var basis = new Basis(response.getIncarnation(), response.getBasisT(), response.getMark());
+        finishRead(basis, response.getTransactionToken(), covered);
         var found = Decoder.entity(response.getValues(0));
         if (found.size() == 1) found.remove("db/id"); // the server returns this for any id
         return found;
@@ -354,10 +361,23 @@ public final class Database implements DatabaseReader {
         return follow(FollowRequest.newBuilder());
     }
 
-    /** Returns every transaction after a t, and then the new ones as they are committed. */
+    /**
+     * Returns every transaction after a {@link Transaction#position} or a read token, and then the new ones as they are
+     * committed. It fails with {@code DIVERGED} if a restore or a rollback has lost the position.
+     */
+    public Transactions follow(String position) {
+        var seen = Basis.parse(position, "position");
+        return follow(FollowRequest.newBuilder().setAfterT(seen.t()).setSeen(seen.position()));
+    }
+
+    /**
+     * As {@link #follow(String)}, after a t. That may belong to another transaction after a restore or a rollback, so
+     * store positions instead.
+     */
     public Transactions follow(long afterT) {
         if (afterT < 0) throw Failure.invalid("afterT is " + afterT + ", but must be at least 0");
-        return follow(FollowRequest.newBuilder().setAfterT(afterT));
+        var request = FollowRequest.newBuilder().setAfterT(afterT);
+        return follow(floor == null ? request : request.setSeen(floor.position()));
     }
 
     private LiveSession live(Duration minInterval, boolean exclusive) {
@@ -367,11 +387,12 @@ public final class Database implements DatabaseReader {
 
     private Transactions follow(FollowRequest.Builder request) {
         var call = call("LiveService/Follow", FollowResponse.getDefaultInstance(), Map.of());
-        return new Transactions(this, call, request.setDatabase(sessionValue()).setRowFormat(Decoder.ROW_FORMAT));
+        return new Transactions(this, call, request.setRowFormat(Decoder.ROW_FORMAT));
     }
 
-    Report committed(TransactResponse response) {
-        observe(response.getReport().getIncarnation(), response.getReport().getT());
+    /** A commit includes the first {@code covered} bases of the client, unless it is replayed from before its call. */
+    Report committed(TransactResponse response, long covered) {
+        observe(Basis.of(response.getReport()), response.getReplayed() ? 0 : covered);
         return CommitScope.record(Decoder.committed(response.getReport()));
     }
 
@@ -383,33 +404,41 @@ public final class Database implements DatabaseReader {
         var response = call("QueryService/Speculate", SpeculateResponse.getDefaultInstance(), Map.of())
             .unary(SpeculateRequest.newBuilder().setDatabase(value()).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build());
         attempt.advance(response.getTransactionToken());
-        observe(response.getIncarnation(), response.getBasisT());
+        observe(new Basis(response.getIncarnation(), response.getBasisT(), response.getMark()), 0);
         return Decoder.report(response.getReportsCount() > 0 ? response.getReports(0)
             : TransactionReport.newBuilder().setT(response.getBasisT()).build());
     }
 
-    private void finishRead(ByteString incarnation, long t, ByteString transactionToken) {
-        if (attempt != null) attempt.advance(transactionToken);
+    private void finishRead(Basis basis, ByteString transactionToken, long covered) {
+        if (attempt == null) {
+            observe(basis, covered);
+            return;
+        }
+        attempt.advance(transactionToken);
         // The writes of a transaction have the t after its snapshot.
-        observe(incarnation, attempt != null && attempt.hasWrites() ? t - 1 : t);
+        observe(attempt.hasWrites() ? new Basis(basis.incarnation(), basis.t() - 1, 0) : basis, 0);
     }
 
     private Rows log(LogRequest.Builder request) {
-        return read(ReadRequest.newBuilder().setLog(request.setDatabase(value()).setOptions(OPTIONS)), Map.of(), true);
+        long covered = seenCount();
+        request.setDatabase(value()).setOptions(OPTIONS);
+        return read(ReadRequest.newBuilder().setLog(request), Map.of(), true, covered);
     }
 
     private Rows scan(Index index, DatomsMode mode, Object... components) {
+        long covered = seenCount();
         var request = DatomsRequest.newBuilder().setDatabase(value()).setOptions(OPTIONS)
             .setIndex(IndexKind.valueOf("INDEX_KIND_" + index)).setMode(mode);
         for (Object component : components) request.addComponentValues(Encoder.value(component, 0));
-        return read(ReadRequest.newBuilder().setDatoms(request), Map.of(), true);
+        return read(ReadRequest.newBuilder().setDatoms(request), Map.of(), true, covered);
     }
 
-    private Rows read(ReadRequest.Builder request, Map<String, String> sources, boolean observe) {
+    private Rows read(ReadRequest.Builder request, Map<String, String> sources, boolean observe, long covered) {
         var call = call("QueryService/Read", ReadResponse.getDefaultInstance(), sources);
         if (request.hasQuery()) multiplexable(call, request.getQuery().getQuery());
         var rows = new Rows(call, request, attempt != null);
-        if (observe || attempt != null) finishRead(rows.header.getIncarnation(), rows.t(), rows.transactionToken);
+        var basis = new Basis(rows.header.getIncarnation(), rows.t(), rows.header.getMark());
+        if (observe || attempt != null) finishRead(basis, rows.transactionToken, covered);
         return rows;
     }
 
@@ -459,55 +488,44 @@ public final class Database implements DatabaseReader {
         return select(level == ReadLevel.LINEARIZABLE);
     }
 
-    /** Selects the view at which a live session starts, without calling a server. */
+    /** Selects the view at which a stream starts, without calling a server. */
     DatabaseValue liveValue() {
         return select(level != ReadLevel.SESSION);
     }
 
-    /** Selects the view at a basis that includes what the client has written or read. */
-    DatabaseValue sessionValue() {
-        return including(client.observed(name()));
-    }
-
     private DatabaseValue select(boolean linearizable) {
         if (view.getSpeculatedCount() > 0) return view;
-        var seen = client.observed(name());
-        if (!linearizable && Basis.comparable(floor, seen)) return including(Basis.max(floor, seen));
         var value = view.toBuilder();
-        value.getReadLevelBuilder().setLinearizable(LinearizableRead.getDefaultInstance());
-        return value.build();
-    }
-
-    private DatabaseValue including(Basis basis) {
-        if (basis == null || view.getSpeculatedCount() > 0) return view;
-        var value = view.toBuilder().setSeenIncarnation(basis.incarnation());
+        var seen = observed();
+        if (linearizable || !Basis.comparable(floor, seen)) {
+            value.getReadLevelBuilder().setLinearizable(LinearizableRead.getDefaultInstance());
+            return value.build();
+        }
+        var basis = Objects.requireNonNullElse(Basis.max(floor, seen), new Basis(ByteString.EMPTY, 0, 0));
+        value.setSeenIncarnation(basis.incarnation()).setSeenMark(basis.mark());
         value.getReadLevelBuilder().setAtLeastT(basis.t());
         return value.build();
     }
 
-    /** Selects the view in one incarnation, at a basis that includes a t and what the client has written or read. */
-    DatabaseValue resumed(ByteString incarnation, long t) {
-        var latest = sessionValue();
-        long seen = latest.getSeenIncarnation().equals(incarnation) ? latest.getReadLevel().getAtLeastT() : 0;
-        var value = view.toBuilder().setIncarnation(incarnation);
-        value.getReadLevelBuilder().setAtLeastT(Math.max(t, seen));
-        return value.build();
+    /** Returns {@code covered} for a request that is built afterwards, and that includes the session basis. */
+    long seenCount() {
+        return client.seen().count();
     }
 
-    /** Records the basis of a read, unless nobody has committed it. */
-    void observe(ByteString incarnation, long t) {
-        if (view.getSpeculatedCount() == 0) client.observe(name(), incarnation, t);
+    /** Records the basis of a read, unless it is speculative. See {@link Observations#record}. */
+    void observe(Basis basis, long covered) {
+        if (view.getSpeculatedCount() == 0) client.seen().record(name(), basis, covered);
     }
 
     /** Records the state that an error depends on. */
     void observe(Failure failure) {
         Basis.tryParse(failure.details().getOrDefault("read_token", ""))
-            .ifPresent(basis -> client.observe(name(), basis.incarnation(), basis.t()));
+            .ifPresent(basis -> client.seen().record(name(), basis, 0));
     }
 
     /** Returns the session basis, or null. */
     Basis observed() {
-        return client.observed(name());
+        return client.seen().newest(name());
     }
 
     void checkWritable() {

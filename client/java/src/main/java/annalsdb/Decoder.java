@@ -58,7 +58,7 @@ final class Decoder {
 
     /** Decodes the report of a commit, which has a read token. */
     static Report committed(TransactionReport wire) {
-        return report(wire, new Basis(wire.getIncarnation(), wire.getT()));
+        return report(wire, Basis.of(wire));
     }
 
     private static Report report(TransactionReport report, Basis basis) {
@@ -69,7 +69,7 @@ final class Decoder {
             .mapToObj(i -> new Datom((Long) c[0][i], (Keyword) c[1][i], c[2][i], (Long) c[3][i], (Boolean) c[4][i]))
                 .toList();
         return new Report(report.getT(), report.getTx(), Instant.ofEpochMilli(report.getInstantMs()),
-            Map.copyOf(tempIds), new Report.AnnotatedDatoms(datoms, basis));
+            Map.copyOf(tempIds), new AnnotatedDatoms(datoms, basis));
     }
 
     /** Returns a pulled map, which is empty if nothing was found. */

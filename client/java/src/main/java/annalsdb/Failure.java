@@ -121,6 +121,13 @@ record Failure(String kind, String code, String message, String hint, Map<String
         return text.toStringUtf8().lines().findFirst().orElse("");
     }
 
+    /** Returns this failure with a hint if it is a timeout, because a server may have waited for the transactors. */
+    Failure ofRead() {
+        if (hint != null || !code.equals("DEADLINE_EXCEEDED")) return this;
+        return new Failure(kind, code, message, "increase the timeout; if the transactors have no majority, "
+            + "ReadLevel.SESSION reads possibly stale data", details, where, field);
+    }
+
     /** Returns how long the server wants to be left alone. 0.3.0 also spells the detail with hyphens. */
     long requestedDelayNanos() {
         String millis = details.getOrDefault("retry_after_ms", "");

@@ -1,7 +1,6 @@
 package annalsdb;
 
 import annalsdb.LiveSession.State;
-import annalsdb.internal.DatabaseValue;
 import annalsdb.internal.LiveAdvance;
 import annalsdb.internal.LiveOpen;
 import annalsdb.internal.LiveOutcome;
@@ -59,8 +58,11 @@ final class LiveCore {
     /** Null between two streams. */
     private Connection connection;
 
-    /** One stream: how to send, the session basis when it opened, and the responses of its incomplete update. */
-    private record Connection(Consumer<LiveRequest> out, DatabaseValue opened, List<LiveResponse> parts) {}
+    /**
+     * One stream: how to send, how many bases the client had seen when it opened, the newest of them or null, and the
+     * responses of its incomplete update.
+     */
+    private record Connection(Consumer<LiveRequest> out, long covered, Basis opened, List<LiveResponse> parts) {}
 
     /** A transaction without an outcome. */
     static final class Write {
@@ -157,8 +159,12 @@ final class LiveCore {
     void connect(Consumer<LiveRequest> out) {
         update(() -> {
             if (state == State.CLOSED) return;
-            connection = new Connection(out, database.sessionValue(), new ArrayList<>());
-            var opened = basis == null ? database.liveValue() : database.resumed(basis.getIncarnation(), t());
+            connection = new Connection(out, database.seenCount(), database.observed(), new ArrayList<>());
+            var opened = database.liveValue().toBuilder();
+            // A restored database could not report the outcome of a transaction that was sent to its predecessor.
+            if (basis != null && writes.values().stream().anyMatch(write -> write.inDoubt)) {
+                opened.setIncarnation(basis.getIncarnation());
+            }
             var request = LiveRequest.newBuilder().setOpen(settings.toBuilder().setDatabase(opened));
             subscriptions.values().forEach(subscription -> request.addSubscribe(subscription.request()));
             writes.values().forEach(write -> request.addTransactions(write.send()));
@@ -270,7 +276,8 @@ final class LiveCore {
 
     private void apply(List<LiveResponse> parts, LiveAdvance advance) {
         basis = advance;
-        database.observe(advance.getIncarnation(), advance.getBasisT());
+        var reached = new Basis(advance.getIncarnation(), advance.getBasisT(), advance.getMark());
+        database.observe(reached, connection.covered());
         if (state != State.CONNECTED) enter(State.CONNECTED, null);
         for (var part : parts) {
             for (var change : part.getChangesList()) {
@@ -298,11 +305,12 @@ final class LiveCore {
         changed.signalAll();
     }
 
-    /** Returns the t that the client has written or read, unless it may belong to another incarnation. */
+    /** Returns the t that the client has written or read, unless it may be lost or belong to another incarnation. */
     private long requiredT() {
-        if (basis != null) return database.resumed(basis.getIncarnation(), 0).getReadLevel().getAtLeastT();
-        var latest = database.sessionValue();
-        return latest.equals(connection.opened()) ? 0 : latest.getReadLevel().getAtLeastT();
+        var seen = database.observed();
+        if (seen == null) return 0;
+        if (state == State.CONNECTED) return seen.incarnation().equals(basis.getIncarnation()) ? seen.t() : 0;
+        return seen.equals(connection.opened()) ? 0 : seen.t();
     }
 
     private boolean hasRoom(TransactionData data) {

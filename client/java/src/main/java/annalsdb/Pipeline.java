@@ -124,7 +124,7 @@ final class Pipeline {
         }
         slots.release(slotsOf(pending.removeFirst()));
         resent = Math.max(resent - 1, 0);
-        reports.accept(database.committed(response.getCommitted()));
+        reports.accept(database.committed(response.getCommitted(), 0));
     }
 
     private void start() {

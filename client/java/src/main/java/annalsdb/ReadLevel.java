@@ -4,10 +4,13 @@ import java.time.Duration;
 
 /** How recent the data of a read must be. Every level includes what the client has written or read. */
 public final class ReadLevel {
-    /** The default. A read may miss the latest commits of other clients. */
-    public static final ReadLevel SESSION = new ReadLevel(null);
-    /** A read includes every transaction that was acknowledged, to any client, before the call. */
+    /**
+     * The default. A read includes every transaction that was acknowledged, to any client, before the call. It needs a
+     * majority of the transactors.
+     */
     public static final ReadLevel LINEARIZABLE = new ReadLevel(null);
+    /** A read needs no majority, but may miss the latest commits of other clients. */
+    public static final ReadLevel SESSION = new ReadLevel(null);
 
     /** Null for the two constants. */
     final Duration maxStaleness;

@@ -2,6 +2,7 @@ package annalsdb;
 
 import annalsdb.internal.FollowRequest;
 import annalsdb.internal.FollowResponse;
+import com.google.protobuf.ByteString;
 import io.grpc.MethodDescriptor;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -13,16 +14,25 @@ import java.util.stream.Stream;
 /**
  * The endless sequence of the transactions of a database, in order. It is read on the caller's thread, a few messages
  * ahead. After a retryable error, it continues on any peer server without a gap or a repeat, for as long as that takes.
- * A transaction without a datom that the caller can read is left out.
+ * A transaction without a datom that the caller can read is left out. If a restore or a rollback loses a transaction
+ * that it has covered, it fails with {@code DIVERGED}.
  */
 public final class Transactions implements Iterable<Transaction>, AutoCloseable {
     private final Database database;
     private final Call<FollowResponse> call;
     private final FollowRequest.Builder request;
     /** Those with a t up to {@code request.afterT} are complete. */
-    private final ArrayDeque<Transaction> received = new ArrayDeque<>();
+    private final ArrayDeque<Received> received = new ArrayDeque<>();
     private AnnalsException failure;
     private volatile boolean closed;
+    /** That of the responses, once there is one. */
+    private ByteString incarnation = ByteString.EMPTY;
+
+    private record Received(Basis basis, List<Datom> datoms) {
+        long t() {
+            return basis.t();
+        }
+    }
 
     /** Waits for the first response, so that the start is fixed and errors are thrown by the call that follows. */
     Transactions(Database database, Call<FollowResponse> call, FollowRequest.Builder request) {
@@ -39,7 +49,7 @@ public final class Transactions implements Iterable<Transaction>, AutoCloseable 
         if (failure != null) throw failure;
         while (received.isEmpty() || received.getFirst().t() > request.getAfterT()) fetch();
         var next = received.removeFirst();
-        return new Transaction(next.t(), List.copyOf(next.datoms()));
+        return new Transaction(next.t(), new AnnotatedDatoms(next.datoms(), next.basis()));
     }
 
     /** Returns an iterator that waits as {@link #next} does, and ends when the sequence is closed. */
@@ -70,18 +80,11 @@ public final class Transactions implements Iterable<Transaction>, AutoCloseable 
     private void fetch() {
         try {
             var response = call.receive(MethodDescriptor.MethodType.SERVER_STREAMING, this::start, any -> true);
-            var c = Decoder.chunk(response.getDatoms());
-            for (int i = 0; i < response.getDatoms().getRowCount(); i++) {
-                long t = (Long) c[0][i];
-                if (received.isEmpty() || received.getLast().t() != t) {
-                    received.add(new Transaction(t, new ArrayList<>()));
-                }
-                received.getLast().datoms()
-                    .add(new Datom((Long) c[1][i], (Keyword) c[2][i], c[3][i], (Long) c[4][i], (Boolean) c[5][i]));
-            }
-            request.setAfterT(Math.max(request.getAfterT(), response.getThroughT()))
-                .setDatabase(database.resumed(response.getIncarnation(), response.getThroughT()));
-            database.observe(response.getIncarnation(), response.getThroughT());
+            incarnation = response.getIncarnation();
+            append(response);
+            var seen = new Basis(incarnation, response.getThroughT(), response.getMark());
+            request.setAfterT(Math.max(request.getAfterT(), seen.t())).setSeen(seen.position());
+            database.observe(seen, 0);
         } catch (RuntimeException e) {
             call.close();
             failure = AnnalsException.of(e);
@@ -89,8 +92,22 @@ public final class Transactions implements Iterable<Transaction>, AutoCloseable 
         }
     }
 
+    /** Adds the datoms of a response, whose first may continue the last transaction. */
+    private void append(FollowResponse response) {
+        var c = Decoder.chunk(response.getDatoms());
+        var marks = response.getMarksList().iterator(); // a server of 0.3.0 sends none
+        for (int i = 0; i < response.getDatoms().getRowCount(); i++) {
+            long t = (Long) c[0][i];
+            boolean isNew = received.isEmpty() || received.getLast().t() != t;
+            long mark = (isNew || i == 0) && marks.hasNext() ? marks.next() : 0;
+            if (isNew) received.add(new Received(new Basis(incarnation, t, mark), new ArrayList<>()));
+            received.getLast().datoms()
+                .add(new Datom((Long) c[1][i], (Keyword) c[2][i], c[3][i], (Long) c[4][i], (Boolean) c[5][i]));
+        }
+    }
+
     private void start() {
         received.removeIf(transaction -> transaction.t() > request.getAfterT());
-        call.send(request.build(), true);
+        call.send(request.setDatabase(database.liveValue().toBuilder().setIncarnation(incarnation)).build(), true);
     }
 }

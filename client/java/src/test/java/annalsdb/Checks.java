@@ -17,4 +17,9 @@ final class Checks {
         }
         throw new AssertionError("expected " + code);
     }
+
+    /** Returns a read token without its mark. Two marks of one transaction can differ. */
+    static String unmarked(String token) {
+        return token.replaceFirst("\\.[0-9a-f]{16}$", "");
+    }
 }

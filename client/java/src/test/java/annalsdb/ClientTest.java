@@ -122,13 +122,14 @@ final class ClientTest {
             var report = live.transact(List.of());
             var db = client.database("shop");
             for (var handle : List.of(db.atLeast(report.readToken()), db.atLeast("0".repeat(32) + ".999"),
+                db.withReadLevel(ReadLevel.SESSION).atLeast(report.readToken()),
                 db.withReadLevel(ReadLevel.LINEARIZABLE),
                 db.withReadLevel(ReadLevel.maxStaleness(Duration.ofSeconds(5))))) {
                 try (var rows = handle.query(PRICES); var subscription = handle.subscribe(PRICES)) {
                     equal(List.of(rows.t(), subscription.next().t()), List.of(report.t(), report.t()));
                 }
             }
-            equal(db.readToken(), report.readToken());
+            equal(Checks.unmarked(db.readToken()), Checks.unmarked(report.readToken()));
             equal(db.speculate(List.of()).report().readToken(), "");
         }
     }

@@ -38,8 +38,9 @@ final class LiveCoreTest {
     private static final Keyword ATTRIBUTE = new Keyword("a/b");
 
     private final Client client = new Client(null, Duration.ZERO);
+    private final Database db = client.database("db").withReadLevel(ReadLevel.SESSION);
     private final List<LiveRequest> sent = new ArrayList<>();
-    private final LiveCore core = new LiveCore(client.database("db"), Duration.ZERO, Duration.ZERO, false, () -> {});
+    private final LiveCore core = new LiveCore(db, Duration.ZERO, Duration.ZERO, false, () -> {});
     private long t;
 
     private LiveCoreTest() {
@@ -56,6 +57,7 @@ final class LiveCoreTest {
             }
         }
         new LiveCoreTest().aNewStreamRepeatsWhatIsUnfinished();
+        new LiveCoreTest().aSubscriptionDoesNotWaitForALostBasis();
         new LiveCoreTest().anErrorIsReportedOnceAndTheSubscriptionContinues();
         new LiveCoreTest().transactionsCompleteAfterTheirUpdateAndAreLimited();
         new LiveCoreTest().aListenerHasOneTaskAtATime();
@@ -130,13 +132,13 @@ final class LiveCoreTest {
         subscribe().close();
         equal(sent.get(3).getUnsubscribeList(), List.of(2L));
         advance(insert(7).setResumeToken(ByteString.copyFromUtf8("applied")), insert(8).setId(2));
-        equal(client.observed("db"), new Basis(INCARNATION, 1));
+        equal(db.observed(), new Basis(INCARNATION, 1, 0));
         var first = submit();
         core.receive(LiveResponse.newBuilder().addChanges(insert(9).setResumeToken(INCARNATION)).build());
         core.disconnect(Failure.unreachable("test"), true);
         equal(core.state(), State.RECONNECTING);
         var second = submit();
-        client.observe("db", INCARNATION, 5);
+        db.observe(new Basis(INCARNATION, 5, 0), 0);
         sent.clear();
         core.connect(sent::add);
         var request = sent.get(0);
@@ -148,8 +150,24 @@ final class LiveCoreTest {
             List.of(first.id, second.id));
         equal(request.getTransactionsList().stream().map(LiveTransaction::getResent).toList(), List.of(true, false));
         equal(numbers(kept.next().rows()), List.of(7));
+        db.observe(new Basis(INCARNATION, 6, 0), 0);
         subscribe();
-        equal(sent.get(1).getAtLeastT(), 5L);
+        equal(sent.get(1).getAtLeastT(), 6L);
+    }
+
+    private void aSubscriptionDoesNotWaitForALostBasis() {
+        t = 29;
+        advance();
+        core.disconnect(Failure.unreachable("test"), true);
+        core.connect(sent::add);
+        var opened = sent.getLast().getOpen().getDatabase();
+        equal(List.of(opened.getIncarnation(), opened.getSeenIncarnation()), List.of(ByteString.EMPTY, INCARNATION));
+        subscribe();
+        equal(sent.getLast().getAtLeastT(), 0L);
+        t = 1;
+        advance();
+        subscribe();
+        equal(sent.getLast().getAtLeastT(), 2L);
     }
 
     private void anErrorIsReportedOnceAndTheSubscriptionContinues() {

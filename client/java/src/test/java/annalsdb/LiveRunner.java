@@ -31,7 +31,8 @@ final class LiveRunner {
             case "subscribe" -> sources.put(q.get("name"), subscribe(q));
             case "unsubscribe" -> sources.get(q.get("name")).close().run();
             case "follow" -> {
-                var log = db.follow(number(q.get("after_t")));
+                var log = q.get("position") instanceof String position ? db.follow(position)
+                    : db.follow(number(q.get("after_t")));
                 sources.put(q.get("name"), new Source(() -> transaction(log.next()), log::close));
             }
             case "submit" -> {
@@ -95,7 +96,7 @@ final class LiveRunner {
 
     private static Object transaction(Transaction transaction) {
         var datoms = transaction.datoms().stream().map(d -> List.of(d.e(), d.a(), d.v(), d.tx(), d.added())).toList();
-        return Map.of("t", transaction.t(), "datoms", json(datoms));
+        return Map.of("t", transaction.t(), "position", transaction.position(), "datoms", json(datoms));
     }
 
     private static Object outcome(Future<Report> future) {

@@ -135,7 +135,7 @@ final class LiveSessionTest {
     private static void aSilentStreamIsReplaced(Client client, Database shop) {
         var call = new Call<>(client.pool, LIMIT, "LiveService/Follow", FollowResponse.getDefaultInstance());
         var retries = new ArrayList<Failure>();
-        var request = FollowRequest.newBuilder().setDatabase(shop.sessionValue()).build();
+        var request = FollowRequest.newBuilder().setDatabase(shop.liveValue()).build();
         call.retryEndlessly(Duration.ofMillis(200));
         call.onRetry = retries::add;
         call.receive(MethodDescriptor.MethodType.SERVER_STREAMING, () -> call.send(request, true),

@@ -5,6 +5,8 @@ import static annalsdb.Checks.fails;
 import static annalsdb.ScriptedPool.error;
 
 import annalsdb.internal.DatabaseValue;
+import annalsdb.internal.FollowRequest;
+import annalsdb.internal.FollowResponse;
 import annalsdb.internal.LiveResponse;
 import annalsdb.internal.ReadRequest;
 import annalsdb.internal.ReadResponse;
@@ -52,6 +54,8 @@ final class ProtocolTest {
                 ProtocolTest::aRejectedResendIsInDoubt, ProtocolTest::onlyCommittedBasesEnterTheSession,
                 ProtocolTest::aReissuedTokenNeverGoesBackwards, ProtocolTest::anInterruptedCommitNamesItsTransaction,
                 ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
+                ProtocolTest::readsAreLinearizableByDefault, ProtocolTest::aFeedStartsAndResumesAtAPosition,
+                ProtocolTest::aRollbackLowersTheSessionToWhatWasSeenDuringTheRead,
                 ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites,
                 ProtocolTest::onlyAFinalConflictIsRetriedAfterALostResponse, ProtocolTest::anUnknownIdIsResent,
                 ProtocolTest::aRejectedLiveStreamHasAppliedNothing, ProtocolTest::aMovedStreamIsNoFailureOfItsRoute)) {
@@ -218,21 +222,57 @@ final class ProtocolTest {
         fails("INVALID_VIEW", () -> db.asOf(1).runTransaction(tx -> tx));
     }
 
+    private void readsAreLinearizableByDefault() {
+        for (var handle : List.of(db, db.history(), db.atLeast(HEX + ".9"))) {
+            equal(read(handle).getReadLevel().hasLinearizable(), true);
+            equal(handle.liveValue().getReadLevel().hasLinearizable(), true);
+        }
+        equal(read(db.withReadLevel(ReadLevel.SESSION)).getReadLevel().hasAtLeastT(), true);
+    }
+
+    private void aRollbackLowersTheSessionToWhatWasSeenDuringTheRead() {
+        db.observe(new Basis(INCARNATION, 30, 1), 0);
+        db.observe(new Basis(INCARNATION, 29, 2), 0);
+        Runnable concurrentCommit = () -> db.observe(new Basis(INCARNATION, 5, -1), 0);
+        server.respond(concurrentCommit, header(INCARNATION, 4), trailer(""));
+        db.query("q");
+        sentRead();
+        equal(db.readToken(), HEX + ".5." + "f".repeat(16));
+        var sent = read(db.withReadLevel(ReadLevel.SESSION));
+        equal(List.of(sent.getReadLevel().getAtLeastT(), sent.getSeenMark()), List.of(5L, -1L));
+    }
+
+    private void aFeedStartsAndResumesAtAPosition() {
+        var first = FollowResponse.newBuilder().setIncarnation(INCARNATION).setThroughT(3).setMark(10);
+        server.respond(first.build(), BROKEN).respond(error("conflict", "DIVERGED"));
+        try (var log = db.follow(HEX + ".2.000000000000000f")) {
+            fails("DIVERGED", log::next);
+        }
+        server.respond(error("conflict", "DIVERGED"));
+        fails("DIVERGED", () -> db.atLeast(HEX + ".7").follow(1));
+        for (var expected : List.of(List.of(2L, 2L, 15L), List.of(3L, 3L, 10L), List.of(1L, 7L, 0L))) {
+            var sent = server.sent(FollowRequest.class);
+            equal(List.of(sent.getAfterT(), sent.getSeen().getT(), sent.getSeen().getMark()), expected);
+        }
+        fails("INVALID_ARGUMENT", () -> db.follow(""));
+    }
+
     private void aReadTokenStaysInItsHandle() {
+        var db = this.db.withReadLevel(ReadLevel.SESSION);
         equal(read(db.atLeast(HEX + ".9")).getSeenIncarnation(), INCARNATION);
-        client.observe("db", INCARNATION, 7);
+        db.observe(new Basis(INCARNATION, 7, 0), 0);
         equal(read(db.atLeast(HEX + ".9").history()).getReadLevel().getAtLeastT(), 9L);
         equal(read(db.atLeast(HEX + ".3")).getReadLevel().getAtLeastT(), 7L);
         equal(read(db.atLeast("cd".repeat(16) + ".3")).getReadLevel().hasLinearizable(), true);
         equal(read(db.atLeast(null).atLeast("")).getReadLevel().getAtLeastT(), 7L);
-        for (String token : List.of("7", HEX, HEX + ".-1", HEX + ".1\n", HEX + "." + "9".repeat(19))) {
+        for (String token : List.of("7", HEX, HEX + ".-1", HEX + ".1\n", HEX + ".1.f", HEX + "." + "9".repeat(19))) {
             fails("INVALID_ARGUMENT", () -> db.atLeast(token));
         }
     }
 
     private void aReissuedTokenNeverGoesBackwards() {
         equal(db.atLeast(HEX + ".9").readToken(), HEX + ".9");
-        client.observe("db", INCARNATION, 7);
+        db.observe(new Basis(INCARNATION, 7, 0), 0);
         equal(db.atLeast(HEX + ".9").readToken(), HEX + ".9");
         equal(db.atLeast(HEX + ".3").readToken(), HEX + ".7");
         equal(db.atLeast("cd".repeat(16) + ".9").readToken(), HEX + ".7");

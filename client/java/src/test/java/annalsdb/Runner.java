@@ -79,7 +79,7 @@ final class Runner {
             }
             case "read_token" -> {
                 String token = client.database(name).readToken();
-                return token.isEmpty() ? null : Basis.parse(token).t();
+                return token.isEmpty() ? null : Basis.parse(token, "read token").t();
             }
             case "whoami" -> {
                 return identity(client.whoami());
@@ -124,6 +124,7 @@ final class Runner {
         var key = q.get("access_key_file") instanceof String file ? AccessKey.from(() -> read(file))
             : q.get("access_key") instanceof String text ? AccessKey.of(text) : null;
         var client = key == null ? Annals.connect(profile, timeout) : Annals.connect(profile, timeout, key);
+        if ("session".equals(q.get("read_level"))) client = client.withReadLevel(ReadLevel.SESSION);
         return Boolean.TRUE.equals(q.get("route_by_database")) ? client.withRoutingByDatabase() : client;
     }
 

@@ -79,11 +79,11 @@ final class SerializableTest {
             equal(tx.pull("[:b/guest]", id), Map.of("b/guest", "bob"));
             equal(tx.entity(id).get("b/room"), 2L);
             equal(tx.datoms(Index.EAVT, id).stream().count(), 2L);
-            equal(db.readToken(), before);
+            equal(Checks.unmarked(db.readToken()), Checks.unmarked(before));
             equal(bookings(db, 2), List.of());
             return tx;
         }).report().orElseThrow();
-        equal(db.readToken(), report.readToken());
+        equal(Checks.unmarked(db.readToken()), Checks.unmarked(report.readToken()));
         equal(db.entity(report.tempIds().get("new")).get("b/guest"), "bob");
     }
 
