@@ -364,7 +364,7 @@ export const TimePointSchema: GenMessage<TimePoint> = /*@__PURE__*/
   messageDesc(file_annals_v1_common, 7);
 
 /**
- * The required freshness of a read. If no level is set, the peer uses the latest basis that it has.
+ * The required freshness of a read. The default is `linearizable`.
  *
  * @generated from message annals.v1.ReadLevel
  */
@@ -374,7 +374,7 @@ export type ReadLevel = Message<"annals.v1.ReadLevel"> & {
    */
   level: {
     /**
-     * Waits until the peer has reached this t.
+     * Waits until the peer has reached this t. With 0, it reads whatever it has, which may be stale.
      *
      * @generated from field: uint64 at_least_t = 1;
      */
@@ -390,7 +390,7 @@ export type ReadLevel = Message<"annals.v1.ReadLevel"> & {
     case: "exactlyT";
   } | {
     /**
-     * Includes every transaction that was acknowledged before the call started.
+     * Includes every transaction that was acknowledged before the call started. Needs a majority of the transactors.
      *
      * @generated from field: annals.v1.LinearizableRead linearizable = 3;
      */
