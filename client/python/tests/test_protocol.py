@@ -87,7 +87,9 @@ class Server(grpc.GenericRpcHandler):
         self.commits.append(request)
         self.on_commit()
         self._fail(context)
-        return transact_pb2.TransactResponse(report={"incarnation": BASIS["incarnation"], "t": 5}, replayed=self.replays)
+        return transact_pb2.TransactResponse(
+            report={"incarnation": BASIS["incarnation"], "t": 5}, replayed=self.replays
+        )
 
 
 @pytest.fixture

@@ -247,7 +247,7 @@ export class View {
     if (transaction) return { ...this.#value, transaction };
     if (this.#value.speculated) return this.#value;
     const required = this.context.bases.required(this.name, this.options.readLevel, this.context.token);
-    // V8 is many times slower with two spreads.
+    // A value that is not speculated has none of these fields.
     return Object.assign(freshness(required), this.#value);
   }
 

@@ -33,10 +33,11 @@ class Application:
         return response["ok"]
 
     def connect(
-        self, fleet: Fleet, endpoints: list[str], routed: bool = False, timeout_ms: int = 60_000, **options: str
+        self, fleet: Fleet, endpoints: list[str], routed: bool = False, timeout_ms: int = 60_000, level: str = ""
     ) -> None:
         """Stops all earlier clients, and sets the arguments of new ones."""
         profile = str(fleet.profile_for(endpoints))
+        options = {"read_level": level} if level else {}
         self.call("connect", profile=profile, timeout_ms=timeout_ms, route_by_database=routed, **options)
 
     def load(self, tasks: int, clients: int = 1, databases: Sequence[str] = (DATABASE,), query: str = READ) -> None:

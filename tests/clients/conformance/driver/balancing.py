@@ -127,9 +127,9 @@ def routing(fleet: Fleet, application: Application) -> None:
     _stop_load(application)
 
 
-def cut_off_in_list(fleet: Fleet, application: Application, **options: str) -> None:
+def cut_off_in_list(fleet: Fleet, application: Application, level: str = "") -> None:
     """A client leaves a server that cannot get a transaction which its reads must include."""
-    application.connect(fleet, fleet.endpoints_of("list"), **options)
+    application.connect(fleet, fleet.endpoints_of("list"), level=level)
     application.load(tasks=4)
     _await_even_reads(fleet, application)
     fleet.link.is_cut = True
@@ -141,7 +141,7 @@ def cut_off_in_list(fleet: Fleet, application: Application, **options: str) -> N
 def cut_off_behind_balancer(fleet: Fleet, application: Application) -> None:
     """The server sends away a client that is not busy, and has no other way to learn of a later transaction."""
     fleet.balanced = fleet.gates[:1]
-    application.connect(fleet, fleet.endpoints_of("layer-4"), read_level="session")
+    application.connect(fleet, fleet.endpoints_of("layer-4"), level="session")
     application.call("query", query=READ)
     fleet.balanced = fleet.gates
     fleet.link.is_cut = True
@@ -238,7 +238,7 @@ CASES: dict[str, Callable[[Fleet, Application], None]] = {
     "balancing/slow-server": slow_server,
     "balancing/routing": routing,
     "balancing/cut-off-in-list": cut_off_in_list,
-    "balancing/cut-off-in-list-session": partial(cut_off_in_list, read_level="session"),
+    "balancing/cut-off-in-list-session": partial(cut_off_in_list, level="session"),
     "balancing/lagging-server": lagging_server,
     "balancing/cut-off-behind-balancer": cut_off_behind_balancer,
     "balancing/added-server-reads": added_server_reads,
