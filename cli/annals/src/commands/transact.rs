@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use annals_client::{Client, Outcome, Read, StreamOptions, TransactStream, TxId, With};
 use annals_edn::{Code, Error};
@@ -13,10 +12,7 @@ use annals_operations::forms::{Form, Input};
 
 use crate::args::TransactArguments;
 use crate::commands::Outcome as Ended;
-use crate::output::{line, note};
-
-/// How long to wait for the peer to catch up with the committed transactions.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::output::line;
 
 pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     let mut input = Input::open(&arguments.file)?;
@@ -33,7 +29,7 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
         annals_client::internal::mark_as_resent(client, id);
     }
     let stream = client.transact_stream(&arguments.database, StreamOptions::default());
-    let mut sender = Sender { stream, sent: VecDeque::new(), last: None, printed: Ok(()) };
+    let mut sender = Sender { stream, sent: VecDeque::new(), printed: Ok(()) };
     for form in first.into_iter().chain(input) {
         match form {
             Ok(form) => sender.send(id.unwrap_or_else(TxId::random), form).await?,
@@ -45,12 +41,6 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
         }
     }
     sender.finish().await?;
-    if let Some(t) = sender.last {
-        // Wait for the peer, so that its reads at every level see these writes. They are committed even if this times out.
-        if let Err(error) = client.sync(&arguments.database, Some(t), CATCH_UP_TIMEOUT).await {
-            note(format_args!("committed at t {t}, but queries may not see it yet: {}", error.message()));
-        }
-    }
     sender.printed?;
     Ok(ExitCode::SUCCESS)
 }
@@ -60,8 +50,6 @@ struct Sender {
     stream: TransactStream,
     /// The transactions in flight, oldest first.
     sent: VecDeque<Form>,
-    /// The t of the last committed transaction.
-    last: Option<u64>,
     /// The first error from printing. Standard output may be closed before everything is committed.
     printed: std::io::Result<()>,
 }
@@ -90,7 +78,6 @@ impl Sender {
         let form = self.sent.pop_front().expect("every outcome belongs to a transaction that was sent");
         match outcome {
             Outcome::Committed(report) => {
-                self.last = Some(report.t);
                 if self.printed.is_ok() {
                     self.printed = line(report.to_edn());
                 }
