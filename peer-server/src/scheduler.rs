@@ -1,13 +1,14 @@
 //! Shares the threads, cores and memory of a peer server between reads, fairly by principal.
 //!
 //! Every read is a [`Job`]. It waits in `admission` for a worker thread. While it runs, the query engine reports to it
-//! as its [`Governor`], and it then waits for its turn on a core (`cpu`) or for a share of the budget (`memory`). A job
-//! that exceeds a limit is stopped through its cancellation flag, with a reason that names the setting. The scheduler
+//! as its [`Governor`], and it then waits for its turn on a core (`cpu`) or for a share of the budget (`memory`).
+//! `fetches` supervises its waits for a remote store. A job that exceeds a limit is stopped through its cancellation flag, with a reason that names the setting. The scheduler
 //! has no task of its own. docs/overload.md describes the policies.
 
 mod admission;
 mod cores;
 mod cpu;
+mod fetches;
 mod job;
 mod memory;
 #[cfg(test)]
@@ -75,15 +76,18 @@ pub enum Rejection {
     Memory,
     /// Its principal had no memory left.
     MemoryQuota,
+    /// It waited for a store that had stalled, while other jobs needed its worker.
+    StalledStore,
 }
 
 impl Rejection {
     /// Every reason, with its metric label.
-    pub const ALL: [(Rejection, &str); 4] = [
+    pub const ALL: [(Rejection, &str); 5] = [
         (Rejection::QueueFull, "queue_full"),
         (Rejection::QueueTimeout, "queue_timeout"),
         (Rejection::Memory, "memory"),
         (Rejection::MemoryQuota, "memory_quota"),
+        (Rejection::StalledStore, "stalled_store"),
     ];
 }
 
@@ -91,7 +95,6 @@ impl Rejection {
 pub struct Slot {
     scheduler: Arc<Scheduler>,
     job: Job,
-    has_responded: bool,
     _read: RunningRead,
 }
 
@@ -122,12 +125,7 @@ impl Scheduler {
         let (_, quota) = job.scheduled.get_or_init(|| (self.clone(), self.quotas.of(job.principal())));
         let pressure = self.memory.pressure(job.started);
         self.admission.enter(job, quota, pressure).map_err(|reason| self.reject(reason))?;
-        Ok(Slot {
-            scheduler: self.clone(),
-            job: job.clone(),
-            has_responded: false,
-            _read: RunningRead::start(),
-        })
+        Ok(Slot { scheduler: self.clone(), job: job.clone(), _read: RunningRead::start() })
     }
 
     /// Waits until the job of `slot` has left the queue.
@@ -209,6 +207,7 @@ impl Scheduler {
 
     /// The error for a job that may succeed later or on another server.
     fn reject(&self, reason: Rejection) -> Error {
+        self.rejected[reason as usize].add(1);
         let (cause, setting, delay_ms) = match reason {
             Rejection::QueueFull => ("too many of this principal's reads are queued", "quotas.queue", 200),
             Rejection::QueueTimeout => {
@@ -218,8 +217,12 @@ impl Scheduler {
                 ("this principal's other reads use all the memory of its quota", "quotas.memory", 1000)
             }
             Rejection::Memory => ("the peer server has no memory left for this read", "memory.limit", 1000),
+            Rejection::StalledStore => {
+                let cause = "the store is not responding, and too many reads are waiting for it";
+                let error = Error::new(Code::Overloaded, cause).with(RETRY_AFTER_MS, 1000);
+                return error.hint("retry after a delay; 'annals status' shows the state of the store");
+            }
         };
-        self.rejected[reason as usize].add(1);
         Error::new(Code::Overloaded, cause).with(SETTING, setting).with(RETRY_AFTER_MS, delay_ms).hint(
             format!("retry after a delay, send fewer reads at once, add peer servers, or raise {setting}"),
         )
@@ -253,7 +256,7 @@ impl Scheduler {
 impl Slot {
     /// Reports that the first part of the result is ready. The rest is produced at the client's pace.
     pub fn responded(&mut self) {
-        if !std::mem::replace(&mut self.has_responded, true) {
+        if !self.job.has_responded.swap(true, Relaxed) {
             self.scheduler.admission.responded(&self.job, self.scheduler.memory.last_pressure());
         }
     }
@@ -264,7 +267,7 @@ impl Drop for Slot {
         let Scheduler { admission, memory, .. } = &*self.scheduler;
         cpu::report_waits();
         memory.release(&self.job);
-        admission.leave(&self.job, self.has_responded, memory.last_pressure());
+        admission.leave(&self.job, memory.last_pressure());
     }
 }
 
@@ -368,6 +371,11 @@ impl Governor for Job {
     fn allows_helpers(&self) -> bool {
         !self.abandon_inline()
             && self.scheduled.get().is_none_or(|(scheduler, _)| scheduler.memory.is_normal())
+    }
+
+    fn run_helper(&self, work: &mut dyn FnMut()) {
+        let _supervised = self.supervise_helper();
+        work();
     }
 
     fn try_reserve(&self, bytes: usize) -> bool {

@@ -21,7 +21,7 @@ use annals_server::auth::routes::Route;
 use annals_server::process::memory::choose_page_size;
 use annals_server::server::LocalTransactions;
 use annals_server::{Audit, Handle, Limits, Server, State, Tasks};
-use annals_server::{ProgressWatch, Startup};
+use annals_server::{Conditions, ProgressWatch, Startup};
 use annals_transport::{CancellationToken, TlsFiles, TlsIdentity, machine_name};
 use annals_wire::v1;
 use tokio::sync::watch;
@@ -189,6 +189,10 @@ impl PeerServer {
         let mut server = Self::serve(server, peer, identity, names, reads, web)?;
         server.begin_warming(std::time::Duration::from_secs(config.loading.warm_up_seconds.into()));
         credentials.maintain(&server.tasks);
+        if let Some(test) = roots.cache().and_then(annals_peer::store::disk_cache_test) {
+            let conditions = Conditions::of(server.handle.readiness());
+            server.tasks.spawn("disk cache check", conditions.check_disk_cache(test));
+        }
         let probe =
             server.store.clone().probe(annals_peer::roots::CHECK_INTERVAL, move || roots.check_store());
         server.tasks.spawn("store check", probe);

@@ -30,7 +30,7 @@ class Healthy(Faults):
 
 
 class Hold(Healthy):
-    """Holds the first request that matches, or only its response, until it is released."""
+    """Holds the first request that matches, or only its response, until it is released. Its resends follow it."""
 
     def __init__(self, matches: Callable[[Request], bool], response_only: bool = False) -> None:
         super().__init__()
@@ -42,6 +42,8 @@ class Hold(Healthy):
         with self.lock:
             if self.held is None and self.matches(request):
                 self.held = request
+        if self.is_resend(request):
+            self.is_applied.wait(TIMEOUT_SECONDS)
         if not self.response_only:
             self.wait(request)
         return super().choose(request, number)
@@ -50,6 +52,11 @@ class Hold(Healthy):
         self.wait(request)
         if request is self.held:
             self.is_applied.set()
+
+    def is_resend(self, request: Request) -> bool:
+        if (held := self.held) is None or request is held:
+            return False
+        return (request.client, request.method, request.path) == (held.client, held.method, held.path)
 
     def release_and_wait(self) -> None:
         self.released.set()

@@ -18,7 +18,7 @@ use annals_edn::{Code, Error};
 use annals_server::server::LocalTransactions;
 use annals_server::{Audit, Handle, JwtVerifiers, Limits, Readiness, Server, Tasks};
 use annals_server::{Conditions, Startup};
-use annals_store::Probe;
+use annals_store::{Probe, cache_of, disk_cache_test};
 use annals_transport::{ConnectOptions, SegmentSource, TlsIdentity, connect};
 use tokio::sync::watch;
 
@@ -248,6 +248,9 @@ fn begin<E: Engine>(
         tasks.spawn("disk reserve", reserve::maintain(dir.clone()));
     }
     let (raft, conditions) = (group.parts().raft.clone(), Conditions::of(readiness.clone()));
+    if let Some(test) = group.store().backing_store().map(cache_of).and_then(disk_cache_test) {
+        tasks.spawn("disk cache check", conditions.clone().check_disk_cache(test));
+    }
     tasks.spawn("recovery conditions", recovery::report(raft, config.members(), conditions));
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));

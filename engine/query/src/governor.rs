@@ -20,6 +20,11 @@ pub trait Governor: Sync {
     fn allows_helpers(&self) -> bool {
         true
     }
+
+    /// Runs `work`, which is all that a helper thread does.
+    fn run_helper(&self, work: &mut dyn FnMut()) {
+        work();
+    }
 }
 
 /// The governor of a query that shares nothing.

@@ -1,10 +1,12 @@
 //! The port of a store: a cache of decoded segments, bounded in bytes, in front of its sources.
 
+mod decoders;
 pub(crate) mod excision;
 pub(crate) mod fetcher;
 mod memory;
 mod memory_only;
 pub(crate) mod policy;
+mod waiting;
 pub(crate) mod warming;
 
 use std::collections::{HashSet, VecDeque};
@@ -25,10 +27,12 @@ use crate::remote_segments::{self, RemoteSegments};
 use crate::spans;
 use crate::traffic::{self, Event, Origin, came, happened};
 use crate::watchdog::{self, Watchdog};
-use fetcher::{Fetched, Fetcher};
+use decoders::Decoders;
+use fetcher::{Fetched, Fetcher, Source};
 use memory::MemoryCache;
 pub use memory_only::MemoryOnly;
 use policy::Residents;
+pub use waiting::{FetchStatus, Supervised, Waiter};
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
@@ -68,6 +72,7 @@ struct CacheTiers {
     disk: Option<CachedFiles>,
     others: Option<Arc<RemoteSegments>>,
     cache: Arc<MemoryCache>,
+    decoders: Decoders,
     suspects: Suspects,
     /// bounds the reads of the backend, if there are other sources
     watchdog: Watchdog,
@@ -129,7 +134,9 @@ impl CachedPort {
         let is_near = backend.as_ref().is_some_and(|backend| !backend.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
         let (suspects, watchdog, spares) = Default::default();
-        let shelf = Arc::new(CacheTiers { backend, disk, others, cache, suspects, watchdog, spares });
+        let decoders = Decoders::new(cache.fetch_budget())?;
+        let shelf =
+            Arc::new(CacheTiers { backend, disk, others, cache, decoders, suspects, watchdog, spares });
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|shelf| shelf.strong_count() > 0);
         all.push(Arc::downgrade(&shelf));
@@ -137,9 +144,7 @@ impl CachedPort {
             true => usize::from(shelf.others.is_some()) * LOCAL_THREADS,
             false => REMOTE_THREADS,
         };
-        let tiers = shelf.clone();
-        let source = move |hash: &Hash, is_passing| tiers.fetch(hash, is_passing);
-        let fetcher = Fetcher::new(Box::new(source), shelf.cache.clone(), threads);
+        let fetcher = Fetcher::new(shelf.clone(), shelf.cache.clone(), threads);
         Ok(CachedPort { shelf, fetcher })
     }
 
@@ -170,9 +175,9 @@ impl CachedPort {
         self.shelf.spare(hash).or_else(|| self.shelf.disk.as_ref()?.stored(hash))
     }
 
-    /// Checks that no operation on the disk cache hangs.
-    pub(crate) fn check_disk(&self) -> Result<()> {
-        self.shelf.disk.as_ref().map_or(Ok(()), |disk| disk.watchdog.check("the disk cache"))
+    /// The disk cache, if there is one.
+    pub(crate) fn disk(&self) -> Option<&CachedFiles> {
+        self.shelf.disk.as_ref()
     }
 
     /// Checks that no read of the backend hangs.
@@ -199,10 +204,11 @@ pub fn open_root(
     annals_db::layout::open_root(port, incarnation, root)
 }
 
-impl CacheTiers {
+impl Source for CacheTiers {
     /// Reads one segment from the nearest source that has it.
     fn fetch(&self, hash: &Hash, is_passing: bool) -> Result<Fetched> {
-        if let Some((kept, bytes)) = self.disk.as_ref().and_then(|disk| disk.get(hash)) {
+        let decode = |stored: &Bytes| self.decoders.decode(*hash, stored);
+        if let Some((kept, bytes)) = self.disk.as_ref().and_then(|disk| disk.get(hash, decode)) {
             return Ok((Arc::new(kept), Origin::Disk, bytes));
         }
         let own = match &self.backend {
@@ -219,6 +225,13 @@ impl CacheTiers {
         }
     }
 
+    fn is_near(&self, hash: &Hash) -> bool {
+        self.backend.as_ref().is_some_and(|backend| !backend.is_afar())
+            || self.disk.as_ref().is_some_and(|disk| disk.has(hash))
+    }
+}
+
+impl CacheTiers {
     /// Reads a segment from the backend, or from another source if the backend hangs.
     fn read(&self, backend: &Arc<dyn Backend>, hash: Hash) -> Result<(Bytes, Origin)> {
         let read = move |backend: &dyn Backend| {
@@ -267,7 +280,7 @@ impl CacheTiers {
 
     /// Decodes a fetched segment, and stores it in the disk cache, if there is one.
     fn take(&self, hash: &Hash, stored: &Bytes, origin: Origin, is_passing: bool) -> Result<Fetched> {
-        let segment = Segment::decode(hash, stored).inspect_err(|_| happened(Event::Damaged, 1))?;
+        let segment = self.decoders.decode(*hash, stored).inspect_err(|_| happened(Event::Damaged, 1))?;
         came(origin, stored.len());
         if let Some(disk) = &self.disk {
             disk.put(*hash, stored, is_passing);

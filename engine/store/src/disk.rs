@@ -1,18 +1,19 @@
 //! A disk cache of remote segments, which survives restarts.
 //!
 //! The directory or any file in it may be lost at any time, and files are verified when they are read. It has the
-//! eviction policy of the memory cache.
+//! eviction policy of the memory cache. No read fails because of it, so [`CachedFiles::check_writable`] reports its errors.
 
 mod excisions;
 
 use std::fs;
-use std::io::Write;
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
+use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
@@ -55,6 +56,8 @@ struct Index {
     folder: PathBuf,
     files: Mutex<Residents<Hash, Arc<CachedFile>>>,
     replaced: Replaced,
+    /// the size of the last write that has failed since the last successful test
+    failed_bytes: AtomicUsize,
 }
 
 struct CachedFile {
@@ -69,7 +72,7 @@ impl CachedFiles {
     /// # Errors
     /// If the directory cannot be created or read.
     pub(crate) fn open(config: &DiskCache) -> Result<CachedFiles> {
-        let failed = |error: std::io::Error| trouble(&config.folder, &error);
+        let failed = |error: io::Error| trouble(&config.folder, &error);
         make_folder(&config.folder).map_err(failed)?;
         let mut found = Vec::new();
         for entry in fs::read_dir(&config.folder).map_err(failed)? {
@@ -82,7 +85,8 @@ impl CachedFiles {
             }
         }
         let files = Mutex::new(Residents::new(config.bytes));
-        let index = Index { folder: config.folder.clone(), files, replaced: Replaced::default() };
+        let (replaced, failed_bytes) = Default::default();
+        let index = Index { folder: config.folder.clone(), files, replaced, failed_bytes };
         found.sort_unstable();
         found.into_iter().for_each(|(_, hash, bytes)| index.add(hash, bytes, false));
         let (next, watchdog) = Default::default();
@@ -95,17 +99,20 @@ impl CachedFiles {
         [self.index.files().weight(), self.capacity]
     }
 
-    #[cfg(test)]
-    fn has(&self, hash: &Hash) -> bool {
+    pub(crate) fn has(&self, hash: &Hash) -> bool {
         self.index.files().peek(hash).is_some()
     }
 
     /// A segment, and its stored size.
-    pub(crate) fn get(&self, hash: &Hash) -> Option<(Segment, usize)> {
+    pub(crate) fn get(
+        &self,
+        hash: &Hash,
+        decode: impl FnOnce(&Bytes) -> Result<Segment>,
+    ) -> Option<(Segment, usize)> {
         self.index.files().get(hash)?;
-        let read = self.read(path(&self.index.folder, hash))?.ok();
+        let read = self.read(path(&self.index.folder, hash))?.ok().map(Bytes::from);
         let segment = read.and_then(|stored| {
-            let segment = Segment::decode(hash, &stored).ok()?;
+            let segment = decode(&stored).ok()?;
             came(Origin::Disk, stored.len());
             Some((segment, stored.len()))
         });
@@ -153,19 +160,38 @@ impl CachedFiles {
         self.write(self.index.folder.join(HOT_LIST), hashes, || {});
     }
 
+    /// Tests a write, as large as the last that has failed, because a full disk may have room for a small one. A missing
+    /// directory is reported, and created again for the next test. The watchdog reports a disk that hangs.
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        let (index, draft) = (self.index.clone(), self.next_draft());
+        let tested = self.watchdog.run(TIMEOUT, move || index.test_write(&draft)).unwrap_or(Ok(()));
+        tested.map_err(|error| {
+            let message =
+                format!("cannot write to the disk cache in {}: {error}", self.index.folder.display());
+            Error::new(Code::Storage, message)
+        })
+    }
+
+    fn next_draft(&self) -> PathBuf {
+        self.index.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)))
+    }
+
     /// Returns `None` if the disk hangs.
-    fn read(&self, file: PathBuf) -> Option<std::io::Result<Vec<u8>>> {
+    fn read(&self, file: PathBuf) -> Option<io::Result<Vec<u8>>> {
         self.watchdog.run(TIMEOUT, move || fs::read(file))
     }
 
     /// Replaces a file, and calls `on_success` even if that takes too long to wait for.
     fn write(&self, file: PathBuf, content: Bytes, on_success: impl FnOnce() + Send + 'static) {
-        let draft = self.index.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
+        let (index, draft) = (self.index.clone(), self.next_draft());
         self.watchdog.run(TIMEOUT, move || {
             let written = create_private_file(&draft).and_then(|mut draft| draft.write_all(&content));
             match written.and_then(|()| fs::rename(&draft, file)) {
                 Ok(()) => on_success(),
-                Err(_) => fs::remove_file(&draft).unwrap_or_default(),
+                Err(_) => {
+                    index.failed_bytes.store(content.len(), Ordering::Relaxed);
+                    fs::remove_file(&draft).unwrap_or_default();
+                }
             }
         });
     }
@@ -179,6 +205,18 @@ impl Index {
             self.files().insert(hash, file, bytes.max(1).next_multiple_of(BLOCK_BYTES), is_passing);
         evicted(Tier::Disk, displaced.len());
         displaced.iter().for_each(|file| self.delete(&file.hash));
+    }
+
+    fn test_write(&self, draft: &Path) -> io::Result<()> {
+        let content = vec![0; self.failed_bytes.load(Ordering::Relaxed).max(1)];
+        let written = create_private_file(draft).and_then(|mut draft| draft.write_all(&content));
+        fs::remove_file(draft).unwrap_or_default();
+        match &written {
+            Ok(()) => self.failed_bytes.store(0, Ordering::Relaxed),
+            Err(error) if error.kind() == ErrorKind::NotFound => make_folder(&self.folder)?,
+            Err(_) => {}
+        }
+        written
     }
 
     fn remove(&self, hash: &Hash) {
@@ -268,13 +306,36 @@ mod tests {
     }
 
     #[test]
+    fn an_unusable_directory_is_reported_and_a_missing_one_is_created_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("cache");
+        let cache = CachedFiles::open(&DiskCache { folder: folder.clone(), bytes: 1 << 20 }).unwrap();
+        cache.check_writable().unwrap();
+        fs::remove_dir(&folder).expect("the test has left no file");
+        fs::write(&folder, "a file").unwrap();
+        let failure = || cache.check_writable().unwrap_err();
+        for _ in 0..2 {
+            assert!(failure().message().contains(folder.to_str().unwrap()));
+        }
+        fs::remove_file(&folder).unwrap();
+        assert_eq!(failure().code(), Code::Storage);
+        cache.check_writable().unwrap();
+        let (hash, stored) = segment(1);
+        cache.put(hash, &stored, false);
+        assert_eq!(cache.stored(&hash), Some(stored));
+    }
+
+    #[test]
     fn a_damaged_file_counts_as_none() {
         let dir = tempfile::tempdir().unwrap();
         let kept = CachedFiles::open(&DiskCache { folder: dir.path().into(), bytes: 1 << 20 }).unwrap();
         let (hash, stored) = segment(1);
         kept.put(hash, &stored, false);
         assert!(kept.has(&hash));
-        assert!(kept.get(&hash).is_none(), "these bytes are no segment");
+        assert!(
+            kept.get(&hash, |stored| Segment::decode(&hash, stored)).is_none(),
+            "these bytes are no segment"
+        );
         assert!(!kept.has(&hash));
     }
 }

@@ -92,8 +92,7 @@ pub use damage::{
 pub use listing::{Kept, Point, Unreadable};
 pub use location::{Location, directory, url_of};
 pub use ownership::{LeaderMark, OwnerFiles, RootFile};
-pub use probe::Probe;
-pub use probe::check_disk_cache;
+pub use probe::{Probe, check_disk_cache, disk_cache_test};
 pub use remote_segments::RemoteSegments;
 pub use repair::{register_root, repair, serve_all};
 pub use restored::{AncestorTag, is_restored_at, restored_incarnation};

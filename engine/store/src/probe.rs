@@ -1,11 +1,13 @@
 //! Checks whether a store is usable, for the readiness of the process that depends on it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::Result;
 use crate::backend;
 use crate::cache::CachedPort;
+use crate::disk::CachedFiles;
 use crate::store::Store;
 
 /// Repeated checks of one store.
@@ -78,7 +80,14 @@ impl Probe {
 /// # Errors
 /// `STORAGE` while an operation on it hangs.
 pub fn check_disk_cache(port: &CachedPort) -> Result<()> {
-    port.check_disk()
+    port.disk().map_or(Ok(()), |disk| disk.watchdog.check("the disk cache"))
+}
+
+/// A test of whether the disk cache of `port` can be written, if it has one. The test blocks. Reads continue while it
+/// fails, so it should not affect readiness.
+pub fn disk_cache_test(port: Arc<CachedPort>) -> Option<impl Fn() -> Result<()> + Send + Sync + 'static> {
+    port.disk()?;
+    Some(move || port.disk().map_or(Ok(()), CachedFiles::check_writable))
 }
 
 #[cfg(test)]

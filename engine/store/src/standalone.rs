@@ -13,10 +13,11 @@
 //! logs/<name>/priority              a writer's request that the others wait
 //! retired/<name>/<number>           the segments that only a replaced root needs, kept for a grace period
 //! catalog/<name>/<id>.<event>       a record that a database was created or deleted, or is being restored
+//! catalog/<name>/start-<n>-<p>      a hint that root n covers the entries up to position p
 //! catalog/all.recorded              shows that the databases of the first release have got their records
 //! ```
 //!
-//! Layout: `format` encodes these files, and `log_files` and `catalog` access them. `log` reads and appends,
+//! Layout: `format` encodes these files, and `log_files`, `catalog` and `start` access them. `log` reads and appends,
 //! `identity` checks whose log it is, and `index` publishes roots. `survey` accounts for all segments, and `collect`
 //! removes garbage. `view` presents the store as a read-only backup, `reseal` copies the segments of a restored
 //! database, and `repair` replaces lost files.
@@ -30,6 +31,7 @@ pub(crate) mod log;
 mod log_files;
 mod repair;
 mod reseal;
+mod start;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -37,7 +39,7 @@ mod view;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use annals_db::Incarnation;
@@ -45,7 +47,8 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 pub use index::{IndexJob, StoredIndex};
 pub use log::{Appended, Head, Log};
-use log_files::{LOGS, Listing, LogFiles};
+use log_files::{LOGS, LogFiles};
+use start::Start;
 pub use survey::Inspection;
 
 use crate::Result;
@@ -85,8 +88,8 @@ struct Shared {
     policy: Policy,
     /// whether the file `format` has been seen
     exists: AtomicBool,
-    /// the logs as they were listed when the store was opened, which saves the first read of each a round trip
-    hints: Mutex<HashMap<String, Listing>>,
+    /// the starts of the logs when the store was opened, if one request listed them; it saves each log a round trip
+    starts: Option<HashMap<String, Start>>,
     /// the database that each log had when it was last read in a search for twins
     incarnations: Mutex<HashMap<String, Incarnation>>,
     /// whether the backend's listings have been found fit for writers
@@ -148,16 +151,16 @@ impl Standalone {
         caches: &Caches,
     ) -> Result<Option<Standalone>> {
         // If the listing fails, the first read of a log repeats it and reports the error.
-        let list = || policy.is_remote.then(|| backend.few_names(LOGS).ok().flatten()).flatten();
+        let list = || policy.is_remote.then(|| backend.few_names(catalog::CATALOG).ok().flatten()).flatten();
         let (format, names) = both(&*backend, || backend.text(FORMAT_FILE), list);
         let exists = match format? {
             Some(format) if format != STANDALONE_FORMAT => return Ok(None),
             format => AtomicBool::new(format.is_some()),
         };
-        let hints = Mutex::new(Listing::by_name(&names.unwrap_or_default()));
+        let starts = names.as_deref().map(Start::by_name);
         let port = Arc::new(CachedPort::with(Some(backend.clone() as Arc<dyn Backend>), None, caches)?);
         let (incarnations, is_checked) = Default::default();
-        let shared = Shared { location, backend, port, policy, exists, hints, incarnations, is_checked };
+        let shared = Shared { location, backend, port, policy, exists, starts, incarnations, is_checked };
         Ok(Some(Standalone(Arc::new(shared))))
     }
 
@@ -233,8 +236,7 @@ impl Standalone {
     }
 
     fn read_files(&self, files: &LogFiles, accepts_rename: bool) -> Result<(Log, Option<Error>)> {
-        let hint = self.0.hints.lock().unwrap_or_else(PoisonError::into_inner).remove(files.name());
-        let (log, damage) = Log::read_intact(files.clone(), hint)?;
+        let (log, damage) = Log::read_intact(files.clone())?;
         log.check_identity(damage.is_some(), accepts_rename)?;
         let damage = damage.map(|error| repair::explain_lost_end(&log, error)).transpose()?;
         Ok((log, damage))

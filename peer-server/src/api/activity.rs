@@ -204,7 +204,7 @@ fn describe(caller: &Caller, job: &Job, text_bytes: usize) -> v1::RunningQuery {
     let state = match job.state() {
         _ if job.is_set() => v1::QueryState::Stopping,
         State::Queued => v1::QueryState::Queued,
-        State::Running => v1::QueryState::Running,
+        State::Running | State::WaitingForStore => v1::QueryState::Running,
         State::WaitingForMemory => v1::QueryState::WaitingForMemory,
         State::WaitingForClient => v1::QueryState::WaitingForClient,
     };

@@ -3,7 +3,8 @@
 //! A free worker goes to the principal with the fewest running jobs. A principal with less than an equal share of the
 //! workers can also use a reserve, so it does not wait for the jobs of others to end. Each principal has a *window*,
 //! the number of its jobs that may be computing their first response. It shrinks when responses take much of their
-//! timeout, so that under overload some requests succeed and the others are rejected, instead of all timing out.
+//! timeout, so that under overload some requests succeed and the others are rejected, instead of all timing out. The
+//! time that a job waits for a remote store does not count, and the job is outside the window meanwhile.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -35,6 +36,8 @@ struct Table {
     principals: HashMap<String, Principal>,
     running: usize,
     queued: usize,
+    /// The number of running jobs that are [`Paused`].
+    paused: usize,
     cores: Cores,
     /// When inactive principals were last removed.
     swept: Option<Instant>,
@@ -44,12 +47,19 @@ struct Principal {
     concurrency: usize,
     window: usize,
     running: Vec<Job>,
-    /// The number of running jobs that have not responded yet.
+    /// The number of running jobs that have not responded yet, and are not [`Paused`].
     starting: usize,
+    paused: usize,
     queue: VecDeque<Job>,
     last_start: Instant,
     /// When its next turn on a core can begin.
     next_turn: Instant,
+}
+
+/// A running job that waits for a remote store, until this is dropped.
+pub(super) struct Paused<'a> {
+    admission: &'a Admission,
+    job: &'a Job,
 }
 
 impl Admission {
@@ -57,7 +67,7 @@ impl Admission {
         let (principals, cores) = (HashMap::new(), Cores::new(cores));
         Admission {
             workers,
-            table: Mutex::new(Table { principals, running: 0, queued: 0, cores, swept: None }),
+            table: Mutex::new(Table { principals, running: 0, queued: 0, paused: 0, cores, swept: None }),
         }
     }
 
@@ -99,14 +109,34 @@ impl Admission {
         self.start_queued(&mut table, pressure);
     }
 
+    /// Takes a running job out of its principal's window while it waits for a remote store.
+    pub(super) fn pause<'a>(&'a self, job: &'a Job, pressure: Pressure) -> Paused<'a> {
+        let mut table = self.table();
+        table.paused += 1;
+        let principal = table.of(job);
+        principal.paused += 1;
+        principal.starting -= usize::from(!job.has_responded.load(Relaxed));
+        self.start_queued(&mut table, pressure);
+        Paused { admission: self, job }
+    }
+
+    /// Whether jobs are queued while paused ones, such as `job`, hold over half of the workers that those could use.
+    pub(super) fn needs_worker_of(&self, job: &Job) -> bool {
+        let mut table = self.table();
+        let is_server_blocked = table.queued > 0 && table.paused > self.workers.div_ceil(2);
+        let principal = table.of(job);
+        is_server_blocked
+            || (!principal.queue.is_empty() && principal.paused > principal.concurrency.div_ceil(2))
+    }
+
     /// Removes a queued or running job.
-    pub(super) fn leave(&self, job: &Job, has_responded: bool, pressure: Pressure) {
+    pub(super) fn leave(&self, job: &Job, pressure: Pressure) {
         let mut table = self.table();
         let cores = table.cores.whole();
         let principal = table.of(job);
         if let Some(at) = principal.running.iter().position(|other| other.id == job.id) {
             principal.running.swap_remove(at);
-            if !has_responded {
+            if !job.has_responded.load(Relaxed) {
                 principal.responded(job, MIN_WINDOW * cores);
             }
             table.running -= 1;
@@ -189,6 +219,16 @@ impl Admission {
     }
 }
 
+impl Drop for Paused<'_> {
+    fn drop(&mut self) {
+        let mut table = self.admission.table();
+        table.paused -= 1;
+        let principal = table.of(self.job);
+        principal.paused -= 1;
+        principal.starting += usize::from(!self.job.has_responded.load(Relaxed));
+    }
+}
+
 impl Table {
     fn cores(&mut self, now: Instant) -> &Cores {
         self.cores.update(now, cpu::of_process);
@@ -217,6 +257,7 @@ impl Principal {
             window: concurrency,
             running,
             starting: 0,
+            paused: 0,
             queue,
             last_start: now,
             next_turn: now,
@@ -266,8 +307,9 @@ impl Principal {
 
     /// Adapts the window to the time that `job` took for its first response.
     fn responded(&mut self, job: &Job, min_window: usize) {
-        let queued = Duration::from_micros(job.usage.queued_us.load(Relaxed));
-        let (taken, timeout) = (job.started.elapsed().saturating_sub(queued), job.timeout());
+        let waited =
+            Duration::from_micros(job.usage.queued_us.load(Relaxed) + job.usage.store_us.load(Relaxed));
+        let (taken, timeout) = (job.started.elapsed().saturating_sub(waited), job.timeout());
         if taken < timeout / 10 {
             self.window = self.window.max(self.starting).saturating_add(1).min(self.concurrency);
         } else if taken > timeout / 4 && self.starting > min_window {

@@ -49,12 +49,14 @@ pub struct Work {
 pub enum State {
     /// It waits to be admitted.
     Queued,
-    /// It computes, or waits for a core or for segments.
+    /// It computes, or waits for a core or briefly for segments.
     Running,
     /// It waits for other jobs to release memory.
     WaitingForMemory,
     /// It waits for its client to read the result.
     WaitingForClient,
+    /// It waits for a segment from a bucket or a transactor.
+    WaitingForStore,
 }
 
 /// The resources that a job has used so far.
@@ -72,6 +74,8 @@ pub struct Usage {
     pub queued_us: AtomicU64,
     /// The time spent waiting for the client, in microseconds.
     pub client_us: AtomicU64,
+    /// The time spent in [`State::WaitingForStore`], in microseconds.
+    pub store_us: AtomicU64,
 }
 
 /// Plans a job's query again.
@@ -90,6 +94,8 @@ pub struct JobData {
     principal: Box<str>,
     state: AtomicU8,
     is_stopped: AtomicBool,
+    /// Whether the first part of its result is ready.
+    pub(super) has_responded: AtomicBool,
     /// When it began to run on the thread that received it, if it does.
     inline_since: OnceLock<Instant>,
     reason: OnceLock<Error>,
@@ -129,6 +135,7 @@ impl Job {
             usage: Usage::default(),
             state: AtomicU8::new(State::Queued as u8),
             is_stopped: AtomicBool::new(false),
+            has_responded: AtomicBool::new(false),
             inline_since: OnceLock::new(),
             reason: OnceLock::new(),
             changed: Notify::new(),
@@ -149,8 +156,9 @@ impl Job {
     /// What the job is doing.
     #[must_use]
     pub fn state(&self) -> State {
-        use State::{Queued, Running, WaitingForClient, WaitingForMemory};
-        [Queued, Running, WaitingForMemory, WaitingForClient][usize::from(self.state.load(Relaxed))]
+        use State::{Queued, Running, WaitingForClient, WaitingForMemory, WaitingForStore};
+        [Queued, Running, WaitingForMemory, WaitingForClient, WaitingForStore]
+            [usize::from(self.state.load(Relaxed))]
     }
 
     pub(super) fn set_state(&self, state: State) {
@@ -163,8 +171,11 @@ impl Job {
         self.set_state(state);
         let result = wait();
         self.set_state(State::Running);
-        let Usage { client_us, queued_us, .. } = &self.usage;
-        let total = if state == State::WaitingForClient { client_us } else { queued_us };
+        let total = match state {
+            State::WaitingForClient => &self.usage.client_us,
+            State::WaitingForStore => &self.usage.store_us,
+            _ => &self.usage.queued_us,
+        };
         total.fetch_add(since.elapsed().as_micros() as u64, Relaxed);
         result
     }

@@ -3,10 +3,12 @@
 use std::num::NonZeroUsize;
 use std::pin::pin;
 
+use annals_peer::store::cache::{FetchStatus, Waiter};
 use annals_server::Principal;
 use annals_server::auth::routes;
 use futures_util::FutureExt;
 
+use super::fetches::Worker;
 use super::*;
 use crate::config::Quota;
 
@@ -83,7 +85,7 @@ async fn a_full_queue_and_a_long_wait_are_rejected_with_a_retry_delay() {
     assert!(full.detail(RETRY_AFTER_MS).is_some());
     assert_eq!(code_and_setting(&waits.await.err().unwrap()), (Code::Overloaded, "quotas.concurrency"));
     assert_eq!(scheduler.load(), (1, 0, 4));
-    assert_eq!(Rejection::ALL.map(|(reason, _)| scheduler.rejected(reason)), [1, 1, 0, 0]);
+    assert_eq!(Rejection::ALL.map(|(reason, _)| scheduler.rejected(reason)), [1, 1, 0, 0, 0]);
 }
 
 #[tokio::test]
@@ -94,6 +96,66 @@ async fn a_queued_job_can_be_stopped() {
     let (admitted, ()) = tokio::join!(scheduler.admit(&second), stop);
     assert_eq!(admitted.err().unwrap().message(), "by an admin");
     assert_eq!(scheduler.jobs().len(), 1);
+}
+
+/// Waits, as the worker of `job`, for a fetch that stays in `status`. Returns the error for its client.
+fn wait_in_vain(job: &Job, status: FetchStatus) -> Error {
+    let poll = |timeout| {
+        std::thread::sleep(timeout);
+        status
+    };
+    job.failure(Worker(job.clone()).wait(&poll).unwrap_err())
+}
+
+#[test]
+fn a_job_stops_waiting_for_the_store_when_it_is_cancelled_or_times_out() {
+    let scheduler = scheduler(4, PLENTY, Quota::default());
+    let (cancelled, _slot) = running(&scheduler, "ann");
+    cancelled.cancel();
+    assert_eq!(wait_in_vain(&cancelled, FetchStatus::Pending).code(), Code::Cancelled);
+    let short = job_with("ann", Duration::from_millis(200));
+    let _slot = scheduler.enter(&short).unwrap();
+    assert_eq!(wait_in_vain(&short, FetchStatus::Stalled).code(), Code::DeadlineExceeded);
+}
+
+#[test]
+fn jobs_that_wait_for_the_store_neither_fill_nor_shrink_the_window() {
+    let scheduler = scheduler(256, PLENTY, Quota::default());
+    let short = Duration::from_millis(100);
+    let waiting = Vec::from_iter((0..40).map(|_| job_with("ann", short)));
+    let mut jobs = Vec::new();
+    for job in &waiting {
+        let slot = scheduler.enter(job).unwrap();
+        assert_eq!(job.state(), State::Running, "a timeout this short allows four in the window");
+        jobs.push((scheduler.admission.pause(job, Pressure::Normal), slot));
+    }
+    // The paused jobs end together, after they have waited for all of their time.
+    std::thread::sleep(short);
+    waiting.iter().for_each(|job| job.usage.store_us.store(u64::from(u32::MAX), Relaxed));
+    let (paused, slots): (Vec<_>, Vec<_>) = jobs.into_iter().unzip();
+    drop((paused, slots));
+    let later = Vec::from_iter((0..100).map(|_| running(&scheduler, "ann")));
+    assert_eq!(scheduler.load(), (later.len(), 0, 256));
+}
+
+#[tokio::test]
+async fn jobs_that_wait_for_a_stalled_store_give_way_to_a_queued_one() {
+    let limited = Quota { concurrency: NonZeroUsize::new(4).unwrap(), ..Quota::default() };
+    for (workers, quota) in [(4, Quota::default()), (64, limited)] {
+        let scheduler = scheduler(workers, PLENTY, quota);
+        let mut jobs = Vec::from_iter((0..4).map(|_| running(&scheduler, "ann")));
+        let (last, slot) = jobs.pop().unwrap();
+        let pause = |at: usize| scheduler.admission.pause(&jobs[at].0, Pressure::Normal);
+        let _paused = [pause(0), pause(1), pause(2)];
+        assert!(!scheduler.admission.needs_worker_of(&last), "nothing is queued");
+        let cached = job("ann");
+        let mut admitted = pin!(scheduler.admit(&cached));
+        assert!(admitted.as_mut().now_or_never().is_none());
+        assert_eq!(wait_in_vain(&last, FetchStatus::Stalled).code(), Code::Overloaded);
+        drop(slot);
+        admitted.await.unwrap();
+        assert_eq!(scheduler.rejected(Rejection::StalledStore), 1);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use annals_store::is_loss;
 use annals_store::parallel::for_each;
 use annals_transport::has_reached_majority;
@@ -21,14 +21,23 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of roots that are adopted together.
 const BATCH: usize = 128;
 
-/// Adopts the latest roots of `slots`, then truncates the log as far as the roots allow. Returns false if a root could
-/// not be adopted yet. Damaged databases are left to [`super::repair`].
-pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<DatabaseSlot<E>>]) -> bool {
+/// Adopts the latest roots of `slots`, then truncates the log as far as the roots allow. Damaged databases are left to
+/// [`super::repair`].
+///
+/// # Errors
+/// Why one of the other roots could not be adopted yet. The indexer retries it.
+pub(crate) async fn adopt<E: Engine>(
+    group: &GroupMember<E>,
+    slots: &[Arc<DatabaseSlot<E>>],
+) -> Result<(), Error> {
     adopt_roots(group, &Vec::from_iter(slots.iter().filter(|slot| !slot.is_damaged()).cloned())).await
 }
 
 /// Like [`adopt`], also for damaged databases.
-pub(super) async fn adopt_roots<E: Engine>(group: &GroupMember<E>, slots: &[Arc<DatabaseSlot<E>>]) -> bool {
+pub(super) async fn adopt_roots<E: Engine>(
+    group: &GroupMember<E>,
+    slots: &[Arc<DatabaseSlot<E>>],
+) -> Result<(), Error> {
     let Parts { replica, raft, .. } = group.parts();
     let is_new = |(slot, root): &(Arc<DatabaseSlot<E>>, RootRef)| {
         replica.adopted(slot.incarnation).is_none_or(|adopted| adopted.number < root.number)
@@ -42,7 +51,8 @@ pub(super) async fn adopt_roots<E: Engine>(group: &GroupMember<E>, slots: &[Arc<
         raft.begin_sweep().await;
         group.index_jobs().swept().extend(excising);
     }
-    let (mut renewed, mut all) = (BTreeSet::new(), early.is_empty());
+    let is_behind = || Error::new(Code::NotReady, "this member has not applied the indexed transactions yet");
+    let (mut renewed, mut failure) = (BTreeSet::new(), (!early.is_empty()).then(is_behind));
     for some in roots.chunks(BATCH) {
         for ((slot, root), adopted) in some.iter().zip(adopt_batch(group, some.to_vec()).await) {
             match adopted {
@@ -55,14 +65,14 @@ pub(super) async fn adopt_roots<E: Engine>(group: &GroupMember<E>, slots: &[Arc<
                     if (is_loss(&error) || has_reached_majority(&error) || slot.is_stranded())
                         && replica.note_failure(slot, root, &error) => {}
                 Err(error) => {
-                    all = false;
                     tracing::warn!(database = slot.name, %error, "could not adopt root; will retry");
+                    failure = Some(error);
                 }
             }
         }
     }
     let store = group.store().clone();
-    if !all || store.is_absent() {
+    if failure.is_some() || store.is_absent() {
         let is_missing = replica.has_unadopted();
         let look = move || {
             store.update_presence(is_missing);
@@ -76,7 +86,7 @@ pub(super) async fn adopt_roots<E: Engine>(group: &GroupMember<E>, slots: &[Arc<
         truncate_log(group, replica.pinning(0).is_none_or(|slot| renewed.contains(&slot.incarnation))).await;
         group.index_jobs().adopted.notify_one();
     }
-    all
+    failure.map_or(Ok(()), Err)
 }
 
 /// Takes a snapshot if one is due, and purges the log that an earlier one covers, or this one if it `waits` for it.

@@ -69,7 +69,8 @@ pub(super) async fn build<E: Engine>(
     }
     let published = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
     let published: Vec<_> = published.map(|(slot, _)| slot.clone()).collect();
-    adopt(group, &published).await;
+    // A failure does not undo the publication, and is retried.
+    drop(adopt(group, &published).await);
     outcomes
 }
 
@@ -198,7 +199,7 @@ pub(crate) async fn build_for_leader<E: Engine>(
     let slots: Option<Vec<_>> = builds.iter().map(|(id, _)| group.committed().get(*id)).collect();
     let slots =
         slots.ok_or_else(|| Error::new(Code::DbNotFound, "this member does not have the database"))?;
-    adopt(group, &slots).await;
+    drop(adopt(group, &slots).await);
     if slots.iter().any(|slot| replica.adopted(slot.incarnation) != slot.root()) {
         return Err(Error::new(Code::NotReady, "this member has not adopted the latest index yet"));
     }

@@ -95,7 +95,7 @@ impl<E: Engine> Scheduler<'_, E> {
             // All are marked as seen first, so that a concurrent change triggers another round.
             let (changed, leads) = (changes.take(), leadership.borrow_and_update().is_some());
             let sweeps = *self.sweeps.borrow_and_update();
-            let settled = adopt(group, &group.parts().replica.unadopted(self.class)).await;
+            let settled = adopt(group, &group.parts().replica.unadopted(self.class)).await.is_ok();
             match leads {
                 true => self.examine(if led { changed } else { Changed::Any }),
                 false => self.deadlines = IndexDeadlines::default(),

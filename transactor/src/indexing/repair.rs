@@ -125,7 +125,7 @@ async fn recover<E: Engine>(group: &GroupMember<E>) {
         let (begun, mut changes) = (Instant::now(), replica.watch_damage());
         let complete = check(group, slots).await;
         let pause = (begun.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, MAX_CHECK_INTERVAL);
-        adopt_roots(group, &Vec::from_iter(complete.iter().map(|(slot, _)| slot.clone()))).await;
+        drop(adopt_roots(group, &Vec::from_iter(complete.iter().map(|(slot, _)| slot.clone()))).await);
         let was_lost = Vec::from_iter(complete.iter().map(|(slot, _)| slot).filter(|slot| is_lost(slot)));
         complete.iter().for_each(|(slot, root)| replica.note_complete(slot, root));
         // A member that has not responded may return at any moment.

@@ -26,10 +26,11 @@ const RETRY: Duration = Duration::from_millis(50);
 const UNAVAILABLE_SEGMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl<E: Engine> GroupMember<E> {
-    /// Publishes an index of everything committed to a database so far.
+    /// Publishes an index of everything committed to a database so far, and adopts it.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNREACHABLE`; `INVALID_ARGUMENT` for an empty database; `DATA_LOSS`.
+    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNREACHABLE`; `INVALID_ARGUMENT` for an empty database; `DATA_LOSS`; errors
+    /// of the store.
     pub async fn checkpoint(&self, name: &str) -> Result<Arc<DatabaseSlot<E>>, Error> {
         // A new or deposed leader may be behind, which would make an earlier backup appear to have diverged.
         self.parts().raft.read_index(CATCH_UP).await?;
@@ -49,7 +50,7 @@ impl<E: Engine> GroupMember<E> {
                 false => Error::new(Code::Storage, damage.error.message()).with("database", name),
             });
         }
-        let (jobs, id) = (self.index_jobs(), slot.incarnation);
+        let (jobs, id, was_damaged) = (self.index_jobs(), slot.incarnation, slot.is_damaged());
         let is_indexed = || slot.root().is_some_and(|root| root.covers_t >= t);
         while !is_indexed() {
             // The caller that gets the turn also serves those that wait for it.
@@ -72,8 +73,9 @@ impl<E: Engine> GroupMember<E> {
             }
         }
         // Another job may have published the root just now. Its excisions count as pending until it is adopted.
-        adopt(self, std::slice::from_ref(&slot)).await;
-        Ok(slot)
+        adopt(self, std::slice::from_ref(&slot)).await.map_err(|error| error.with("database", name))?;
+        // The root that replaces a lost one is adopted by the repair.
+        slot.damage().filter(|_| !was_damaged).map_or(Ok(slot.clone()), |damage| Err(damage.error))
     }
 
     /// Creates the database `name` from a root whose segments the cluster has. Idempotent for the same incarnation.

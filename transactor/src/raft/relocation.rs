@@ -72,14 +72,30 @@ impl Relocation {
         logged.iter().map(|(id, member)| (*id, self.locate(*id, member))).collect()
     }
 
+    /// The members that `configured` moves. If it only corrects the list of an unfinished move, they are those of that.
+    fn moves_to(
+        &self,
+        logged: &BTreeMap<NodeId, Member>,
+        configured: &BTreeMap<u64, Member>,
+    ) -> Vec<MovedMember> {
+        match moved_members(&self.locate_all(logged), configured) {
+            moved if moved.is_empty() && self.followed_by(logged, configured).id != self.id => {
+                moved_members(logged, configured)
+            }
+            moved => moved,
+        }
+    }
+
     /// The relocation to `configured` that follows this one.
     fn followed_by(&self, logged: &BTreeMap<NodeId, Member>, configured: &BTreeMap<u64, Member>) -> Self {
         let current = self.locate_all(logged);
-        if moved_members(&current, configured).is_empty() {
+        let is_logged = moved_members(logged, configured).is_empty();
+        // Until the log has the addresses, another list with the same ones corrects the id.
+        if is_logged && moved_members(&current, configured).is_empty() {
             return self.clone();
         }
         let logged_id = if current == *logged { &self.id } else { &self.previous_id };
-        if moved_members(logged, configured).is_empty() {
+        if is_logged {
             // An unfinished move is reverted.
             return Self::with_id(logged_id);
         }
@@ -118,14 +134,13 @@ pub(crate) fn pending_moves(
     dir: &Path,
     configured: &BTreeMap<u64, Member>,
 ) -> Result<Vec<MovedMember>, Error> {
-    let relocation = read_relocation(dir)?;
-    Ok(moved_members(&relocation.locate_all(&recorded_members(dir)?), configured))
+    Ok(read_relocation(dir)?.moves_to(&recorded_members(dir)?, configured))
 }
 
 /// Makes the stopped member in `dir` use the `configured` addresses. Returns the members that have moved.
 ///
 /// # Errors
-/// `DATA_DIR_LOCKED` if it is running; `DATA_DIR_INVALID`, `STORAGE`.
+/// `DATA_DIR_LOCKED` if it is running; `CONFIG` if the list has a former member; `DATA_DIR_INVALID`, `STORAGE`.
 pub(crate) fn relocate(
     dir: &Path,
     (cluster_id, number): (&str, u64),
@@ -141,11 +156,29 @@ pub(crate) fn relocate(
     let (logged, before) = (recorded_members(dir)?, data_dir.relocation().clone());
     let after = before.followed_by(&logged, configured);
     if after != before {
+        if !after.addresses.is_empty() {
+            expect_only_members(&logged, configured)?;
+        }
         // An earlier release would ignore the relocation, and contact the original members.
         data_dir.require(RECOVERY_VERSION)?;
         data_dir.relocate(after)?;
     }
-    Ok(moved_members(&before.locate_all(&logged), configured))
+    Ok(before.moves_to(&logged, configured))
+}
+
+/// Rejects a list with a node that is not a member. The list of the others may not have it, and they would reject this one.
+fn expect_only_members(
+    logged: &BTreeMap<NodeId, Member>,
+    configured: &BTreeMap<u64, Member>,
+) -> Result<(), Error> {
+    let is_unknown = |number: &&u64| logged.keys().all(|id| number_of(*id) != **number);
+    let Some(number) = configured.keys().find(is_unknown) else { return Ok(()) };
+    let message =
+        format!("`members` lists node {number}, which is not a member according to this data directory");
+    Err(Error::new(Code::Config, message).with("field", "members").hint(
+        "remove it from `members` in every configuration; if it has joined since this member stopped, relocate the others, \
+         and replace this one",
+    ))
 }
 
 /// The latest membership in the log or the snapshot of `dir`.
@@ -191,5 +224,21 @@ mod tests {
         assert_ne!(to_b.followed_by(&b, &c).id, to_b.id);
         assert!(!to_b.followed_by(&b, &a).is_none(), "a cluster that has run elsewhere is not the original");
         assert_eq!(Relocation::split(&to_b.qualify("shop")), ("shop", to_b.id.as_str()));
+    }
+
+    #[test]
+    fn a_list_with_a_removed_member_is_rejected_and_a_wrong_list_can_be_corrected() {
+        let (mut logged, listed, mut remaining) = (at("a"), at("b"), at("b"));
+        logged.remove(&3);
+        remaining.remove(&3);
+        assert_eq!(expect_only_members(&logged, &listed).unwrap_err().code(), Code::Config);
+        expect_only_members(&logged, &remaining).unwrap();
+
+        let isolated = Relocation::default().followed_by(&logged, &listed);
+        let agreed = Relocation::default().followed_by(&logged, &remaining);
+        assert_ne!(isolated.id, agreed.id);
+        assert_eq!(isolated.followed_by(&logged, &remaining), agreed);
+        assert_eq!(isolated.moves_to(&logged, &remaining), moved_members(&logged, &remaining));
+        assert_eq!(agreed.moves_to(&logged, &remaining), []);
     }
 }

@@ -180,8 +180,9 @@ impl<S: Sink> Crew<'_, S> {
                     let switches = Switches::current();
                     let help = move || {
                         Switches::inherit(switches);
-                        let goes_on = || !traffic.is_crowded() && memory.keeps_helping();
-                        core.run(|| self.work(&context, &memory, goes_on));
+                        let mut goes_on = || !traffic.is_crowded() && memory.keeps_helping();
+                        let mut work = || self.work(&context, &memory, &mut goes_on);
+                        core.run(|| self.ctx.governor().run_helper(&mut work));
                     };
                     let thread = thread::Builder::new().name("query-helper".into()).stack_size(STACK_BYTES);
                     // If the thread cannot be spawned, the query continues without it.

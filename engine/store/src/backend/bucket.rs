@@ -4,6 +4,8 @@
 //! [`Bucket::check_writable`] tests. [`crate::backend::remote`] describes retries and deadlines.
 
 mod client;
+mod connections;
+mod credentials;
 mod shared;
 mod uplink;
 
@@ -20,11 +22,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::Error::{AlreadyExists, NotFound, Precondition};
 use object_store::path::Path;
 use object_store::{Attribute, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
-use tokio::time::timeout;
 use url::Url;
 
 use crate::Result;
-use crate::backend::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts, download};
+use crate::backend::remote::{
+    Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, download, report_progress,
+};
+use crate::backend::shared::Tagged;
 use crate::backend::{self, Backend, FORMAT, Found};
 use crate::location::Provider;
 use crate::parallel::for_each;
@@ -80,9 +84,18 @@ impl Bucket {
     /// Creates an object unless it exists, and returns whether it did.
     fn create(&self, name: &str, bytes: Bytes) -> Result<bool> {
         let (objects, path) = (self.objects.clone(), Path::from(name));
-        let created =
-            self.remote.call(Request::Put, move || create(objects.clone(), path.clone(), bytes.clone()));
+        let created = self.upload(bytes, move |bytes| create(objects.clone(), path.clone(), bytes));
         created.map_err(|failure| self.remote.error(name, &failure))
+    }
+
+    /// Sends one request with this body, with retries.
+    fn upload<T, F>(&self, body: Bytes, attempt: impl Fn(Bytes) -> F + Send + 'static) -> Response<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Response<T>> + Send + 'static,
+    {
+        let retry = self.uplink.retry(body.len(), self.remote.timeouts);
+        self.remote.run(retry.run(move || attempt(body.clone())))
     }
 
     fn list(&self, directory: &str) -> Result<Vec<ObjectMeta>> {
@@ -90,8 +103,16 @@ impl Bucket {
     }
 
     fn list_first(&self, directory: &str, limit: usize) -> Result<Vec<ObjectMeta>> {
-        let prefix = Path::from(directory);
-        let listed = self.remote.run(list(self.objects.clone(), prefix, limit, self.remote.timeouts));
+        self.list_range(directory, None, limit)
+    }
+
+    /// Lists up to `limit` objects in a directory. `after` is relative to it.
+    fn list_range(&self, directory: &str, after: Option<&str>, limit: usize) -> Result<Vec<ObjectMeta>> {
+        let (objects, prefix) = (self.objects.clone(), Path::from(directory));
+        let offset = after.map(|after| Path::from(format!("{directory}/{after}")));
+        let listed = self
+            .remote
+            .call(Request::List, move || list(objects.clone(), prefix.clone(), offset.clone(), limit));
         listed.map_err(|failure| self.remote.error(directory, &failure))
     }
 }
@@ -131,16 +152,15 @@ impl Backend for Bucket {
     }
 
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>> {
-        let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
-        self.remote.segments(hashes, move |hash| get(objects.clone(), path_of(&hash), timeouts))
+        let objects = self.objects.clone();
+        self.remote.segments(hashes, move |hash| get(objects.clone(), path_of(&hash)))
     }
 
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {
         let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
         let probe = move |hash: Hash| {
             let objects = objects.clone();
-            Retry::new(Request::Get, timeouts)
-                .run(move || is_readable(objects.clone(), path_of(&hash), timeouts))
+            Retry::new(Request::Get, timeouts).run(move || is_readable(objects.clone(), path_of(&hash)))
         };
         let concurrency = (hashes.len() / PROBE_ROUND_TRIPS).clamp(MAX_CONCURRENT, MAX_PROBES);
         let probed = stream::iter(hashes.to_vec()).map(probe).buffered(concurrency).boxed();
@@ -153,8 +173,8 @@ impl Backend for Bucket {
     }
 
     fn text(&self, name: &str) -> Result<Option<String>> {
-        let (objects, path, timeouts) = (self.objects.clone(), Path::from(name), self.remote.timeouts);
-        let read = self.remote.call(Request::Get, move || get(objects.clone(), path.clone(), timeouts));
+        let (objects, path) = (self.objects.clone(), Path::from(name));
+        let read = self.remote.call(Request::Get, move || get(objects.clone(), path.clone()));
         self.remote.text(name, read)
     }
 
@@ -168,8 +188,8 @@ impl Backend for Bucket {
         let (bytes, mut options) = (Bytes::copy_from_slice(text.as_bytes()), PutOptions::default());
         // A CDN in front of the bucket must not serve an earlier version.
         options.attributes.insert(Attribute::CacheControl, "no-cache".into());
-        let attempt = move || put(objects.clone(), path.clone(), bytes.clone(), options.clone());
-        self.remote.call(Request::Put, attempt).map_err(|failure| self.remote.error(name, &failure))
+        let attempt = move |bytes| put(objects.clone(), path.clone(), bytes, options.clone());
+        self.upload(bytes, attempt).map_err(|failure| self.remote.error(name, &failure))
     }
 
     fn names(&self, folder: &str) -> Result<Vec<String>> {
@@ -204,16 +224,23 @@ impl Backend for Bucket {
     }
 }
 
-async fn get(objects: Objects, path: Path, timeouts: Timeouts) -> Response<Bytes> {
-    let body = download(timeouts.respond(objects.get(&path)).await?.into_stream()).await;
+async fn get(objects: Objects, path: Path) -> Response<Bytes> {
+    get_tagged(objects, path).await.map(|(body, _)| body)
+}
+
+/// Reads an object and its entity tag.
+async fn get_tagged(objects: Objects, path: Path) -> Response<Tagged<Bytes>> {
+    let response = objects.get(&path).await?;
+    let tag = entity_tag(response.meta.e_tag.clone());
+    let body = download(response.into_stream()).await;
     // An interrupted body is resumed, which fails with any status if the object is gone by then. A retry finds out.
-    body.map_err(|error| Failure::new(Cause::Unreachable, Failure::from(error).message))
+    Ok((body.map_err(|error| Failure::new(Cause::Unreachable, Failure::from(error).message))?, tag))
 }
 
 /// Reads the first byte of an object. An archived object still appears in listings and responds to `HEAD`.
-async fn is_readable(objects: Objects, path: Path, timeouts: Timeouts) -> Response<bool> {
+async fn is_readable(objects: Objects, path: Path) -> Response<bool> {
     let first_byte = GetOptions { range: Some((0..1).into()), ..GetOptions::default() };
-    match timeouts.respond(objects.get_opts(&path, first_byte)).await {
+    match objects.get_opts(&path, first_byte).await.map_err(Failure::from) {
         // Reading the body lets the connection be reused.
         Ok(response) => Ok(!response.bytes().await?.is_empty()),
         Err(Failure { cause: Cause::NotFound | Cause::Archived, .. }) => Ok(false),
@@ -248,38 +275,38 @@ async fn create(objects: Objects, path: Path, bytes: Bytes) -> Response<bool> {
 }
 
 async fn delete(objects: Objects, paths: Vec<Path>) -> Response<()> {
-    let mut deleted = objects.delete_stream(stream::iter(paths.into_iter().map(Ok)).boxed());
-    while let Some(result) = deleted.next().await {
+    let mut deleted = objects.delete_stream(stream::iter(paths.into_iter().map(Ok)).boxed()).enumerate();
+    while let Some((before, result)) = deleted.next().await {
         match result {
-            Ok(_) | Err(NotFound { .. }) => {}
+            Ok(_) | Err(NotFound { .. }) => report_progress(before + 1),
             Err(error) => return Err(error.into()),
         }
     }
     Ok(())
 }
 
-/// Lists up to `limit` objects below a prefix. That may take many requests, so the deadline restarts whenever it makes
-/// progress.
-async fn list(objects: Objects, prefix: Path, limit: usize, timeouts: Timeouts) -> Response<Vec<ObjectMeta>> {
-    let (mut retry, mut furthest) = (Retry::new(Request::List, timeouts), 0);
-    loop {
-        let (mut listing, mut found) = (objects.list(Some(&prefix)).take(limit), Vec::new());
-        let failure = loop {
-            match timeout(retry.remaining(), listing.next()).await {
-                Ok(Some(Ok(object))) => found.push(object),
-                Ok(Some(Err(error))) => break Some(error.into()),
-                Err(_) => break None,
-                Ok(None) => {
-                    traffic::requested(Request::List, true);
-                    return Ok(found);
-                }
-            }
-            if found.len() > furthest {
-                (retry, furthest) = (Retry::new(Request::List, timeouts), found.len());
-            }
-        };
-        retry.back_off(failure).await?;
+/// Lists up to `limit` objects below a prefix. That may take many requests, so each object counts as progress.
+async fn list(
+    objects: Objects,
+    prefix: Path,
+    offset: Option<Path>,
+    limit: usize,
+) -> Response<Vec<ObjectMeta>> {
+    let listing = match &offset {
+        Some(offset) => objects.list_with_offset(Some(&prefix), offset),
+        None => objects.list(Some(&prefix)),
+    };
+    let (mut listing, mut found) = (listing.take(limit), Vec::new());
+    while let Some(object) = listing.try_next().await? {
+        found.push(object);
+        report_progress(found.len());
     }
+    Ok(found)
+}
+
+/// Some services quote a tag only in a header, and not in a listing.
+fn entity_tag(quoted: Option<String>) -> Option<String> {
+    quoted.map(|tag| tag.trim_matches('"').to_owned()).filter(|tag| !tag.is_empty())
 }
 
 fn path_of(hash: &Hash) -> Path {
@@ -322,14 +349,12 @@ impl SegmentSink for Uploads<'_> {
             self.record(done)?;
         }
         let (remote, objects) = (&self.bucket.remote, self.bucket.objects.clone());
+        let retry = self.bucket.uplink.retry(stored.len(), remote.timeouts);
         let stored = Bytes::copy_from_slice(stored);
         // A segment is named by its content, so overwriting it is harmless.
         let attempt = move || put(objects.clone(), path_of(&hash), stored.clone(), PutOptions::default());
         self.in_flight += 1;
-        let timeouts =
-            Timeouts { deadline: remote.timeouts.deadline + share.extra_time(), ..remote.timeouts };
-        let upload = Retry::new(Request::Put, timeouts).run(attempt);
-        remote.spawn(async move { share.finish(upload.await) }, self.send.clone());
+        remote.spawn(async move { share.finish(retry.run(attempt).await) }, self.send.clone());
         Ok(())
     }
 

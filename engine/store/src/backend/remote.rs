@@ -1,16 +1,15 @@
 //! Requests to buckets and web servers: the threads that run them, their retries and their deadline.
 //!
-//! A request that fails for a transient reason is retried with exponential backoff until [`Timeouts::deadline`], which
-//! does not interrupt a download that makes progress. Any other failure is returned at once.
+//! [`retry`] repeats a request that stalls or fails for a transient reason. Any other failure is returned at once.
 //! Callers block, and may be threads of another runtime.
 
 mod failure;
+mod retry;
 
-use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use annals_db::segment::Hash;
 use annals_db::segment::port::missing;
@@ -18,19 +17,15 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::{sleep, timeout};
 
 use crate::Result;
-use crate::traffic::{self, Request, Wait};
+use crate::traffic::{self, Request};
 pub use failure::is_outage;
 pub(crate) use failure::{Cause, Failure, causes, is_remote};
+pub(crate) use retry::{Retry, Timeouts, is_resent, report_progress};
 
 /// The maximum number of concurrent requests of one call.
 pub(crate) const MAX_CONCURRENT: usize = 32;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// The deadline once credentials have expired: enough for a renewal that is in progress, and no long wait otherwise.
-const RENEWAL_DEADLINE: Duration = Duration::from_secs(2);
 /// There is one thread to decrypt and hash downloads for this many cores.
 const CORES_PER_THREAD: usize = 4;
 /// How long an idle helper thread is kept.
@@ -39,22 +34,8 @@ const IDLE_THREAD: Duration = Duration::from_secs(600);
 /// No file of a store is this large, so a longer download gets no more time.
 const MAX_DOWNLOAD_BYTES: usize = 256 << 20;
 
-tokio::task_local! {
-    /// When the current attempt at a request last received a part of its body.
-    static PROGRESSED: Cell<Option<Instant>>;
-}
-
 /// The result of a request.
 pub(crate) type Response<T> = Result<T, Failure>;
-
-/// The time limits of one request.
-#[derive(Clone, Copy)]
-pub(crate) struct Timeouts {
-    /// For all attempts together.
-    pub(crate) deadline: Duration,
-    /// For the response headers of one read. Uploads have only the deadline, because they may need that long to send.
-    pub(crate) response: Duration,
-}
 
 /// Runs the requests to one location.
 pub(crate) struct Remote {
@@ -63,32 +44,6 @@ pub(crate) struct Remote {
     pub(crate) timeouts: Timeouts,
     /// Present until this is dropped.
     runtime: Option<Runtime>,
-}
-
-/// The attempts at one request.
-pub(crate) struct Retry {
-    request: Request,
-    deadline: Duration,
-    started: Instant,
-    backoff: Duration,
-    /// Reported if the deadline interrupts the next attempt.
-    last: Option<Failure>,
-}
-
-impl Default for Timeouts {
-    fn default() -> Timeouts {
-        Timeouts { deadline: Duration::from_secs(30), response: Duration::from_secs(10) }
-    }
-}
-
-impl Timeouts {
-    /// Waits for a response to begin.
-    pub(crate) async fn respond<T, E: Into<Failure>>(
-        self,
-        response: impl Future<Output = Result<T, E>>,
-    ) -> Response<T> {
-        timeout(self.response, response).await.map_err(|_| Failure::no_response())?.map_err(Into::into)
-    }
 }
 
 impl Remote {
@@ -224,7 +179,7 @@ impl Drop for Remote {
     }
 }
 
-/// Reads a response body. Each part restarts the deadline, so a slow link finishes it.
+/// Reads a response body within a [`Retry`]. Each part restarts the deadline, so a slow link finishes it.
 pub(crate) async fn download<E>(parts: impl Stream<Item = Result<Bytes, E>>) -> Result<Bytes, E> {
     let (mut parts, mut body) = (pin!(parts), Vec::new());
     while let Some(part) = parts.next().await {
@@ -232,72 +187,8 @@ pub(crate) async fn download<E>(parts: impl Stream<Item = Result<Bytes, E>>) -> 
         traffic::transferred(Request::Get, part.len());
         body.extend_from_slice(&part);
         if body.len() < MAX_DOWNLOAD_BYTES {
-            // Outside of a retried request, there is no deadline.
-            let _ = PROGRESSED.try_with(|progressed| progressed.set(Some(Instant::now())));
+            report_progress(body.len());
         }
     }
     Ok(body.into())
-}
-
-impl Retry {
-    pub(crate) fn new(request: Request, Timeouts { deadline, .. }: Timeouts) -> Retry {
-        Retry { request, deadline, started: Instant::now(), backoff: FIRST_BACKOFF, last: None }
-    }
-
-    /// Repeats `attempt` until it succeeds, fails permanently or reaches the deadline.
-    pub(crate) async fn run<T, F>(mut self, attempt: impl Fn() -> F) -> Response<T>
-    where
-        F: Future<Output = Response<T>>,
-    {
-        loop {
-            let waiting = Wait::Bucket.begin();
-            let response = PROGRESSED.scope(Cell::new(None), self.until_deadline(attempt())).await;
-            drop(waiting);
-            match response {
-                Some(Ok(value)) => {
-                    traffic::requested(self.request, true);
-                    return Ok(value);
-                }
-                Some(Err(failure)) => self.back_off(Some(failure)).await?,
-                None => self.back_off(None).await?,
-            }
-        }
-    }
-
-    /// Runs one attempt. Its progress extends only this attempt, so repeated failures still reach the deadline.
-    async fn until_deadline<T>(&self, attempt: impl Future<Output = T>) -> Option<T> {
-        let (mut attempt, mut left) = (pin!(attempt), self.remaining());
-        loop {
-            if let Ok(response) = timeout(left, &mut attempt).await {
-                return Some(response);
-            }
-            left = self.deadline.checked_sub(PROGRESSED.with(Cell::take)?.elapsed())?;
-        }
-    }
-
-    /// The time until the deadline.
-    pub(crate) fn remaining(&self) -> Duration {
-        self.deadline.saturating_sub(self.started.elapsed())
-    }
-
-    /// Waits before the next attempt, or fails if there is none. `None` means that the deadline interrupted the last
-    /// one.
-    pub(crate) async fn back_off(&mut self, failure: Option<Failure>) -> Response<()> {
-        let mut failure = failure.or(self.last.take()).unwrap_or_else(Failure::no_response);
-        traffic::requested(self.request, failure.cause == Cause::NotFound);
-        if !failure.is_transient() {
-            return Err(failure);
-        }
-        if failure.cause == Cause::Expired {
-            self.deadline = self.deadline.min(RENEWAL_DEADLINE);
-        }
-        sleep(self.backoff.mul_f64(0.5 + fastrand::f64() / 2.0).min(self.remaining())).await;
-        if self.remaining().is_zero() {
-            failure.deadline = Some(self.deadline);
-            return Err(failure);
-        }
-        traffic::retried();
-        (self.backoff, self.last) = (MAX_BACKOFF.min(self.backoff * 2), Some(failure));
-        Ok(())
-    }
 }

@@ -14,11 +14,20 @@ pub const WARNINGS: &str = "annals::standalone";
 /// The error detail that [`in_doubt`] sets.
 const MAY_EXIST: &str = "may-exist";
 
+/// The name or the content of a file, and its entity tag if the backend has one. Files with different contents have
+/// different tags.
+pub(crate) type Tagged<T> = (T, Option<String>);
+
 /// The backend of a standalone store. Every call observes the writes that completed before it, and its methods do not
 /// check the file `format`.
 pub(crate) trait SharedBackend: Backend {
     /// The content of each file, or `None` if it does not exist.
     fn get(&self, names: &[String]) -> Result<Vec<Option<Bytes>>>;
+
+    /// Like [`SharedBackend::get`], with tags.
+    fn get_tagged(&self, names: &[String]) -> Result<Vec<Option<Tagged<Bytes>>>> {
+        Ok(self.get(names)?.into_iter().map(|found| found.map(|bytes| (bytes, None))).collect())
+    }
 
     /// Whether a file exists.
     fn contains(&self, name: &str) -> Result<bool> {
@@ -37,6 +46,12 @@ pub(crate) trait SharedBackend: Backend {
     /// Makes the files that other processes have created in a directory durable.
     fn sync(&self, _folder: &str) -> Result<()> {
         Ok(())
+    }
+
+    /// Like [`Backend::names`], with tags, and only for the names that sort after `after`.
+    fn names_after(&self, folder: &str, after: &str) -> Result<Vec<Tagged<String>>> {
+        let names = self.names(folder)?.into_iter().filter(|name| name.as_str() > after);
+        Ok(names.map(|name| (name, None)).collect())
     }
 
     /// Like [`Backend::names`], but `None` if that takes more than one request.

@@ -3,17 +3,19 @@
 //! A web server does not list directories, so names come from the file `listing`. The query of the URL, which may be an
 //! access token, is sent with every request and never appears in a message.
 
+use std::sync::{Arc, OnceLock};
+
 use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 use futures_util::stream::try_unfold;
-use reqwest::Client;
 use reqwest::header::{CACHE_CONTROL, PRAGMA};
+use reqwest::{Client, ClientBuilder};
 use url::Url;
 
 use crate::Result;
-use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, download};
+use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, download, is_resent};
 use crate::backend::{self, Backend, Found};
 use crate::inventory::{LISTING, listed};
 use crate::location::read_only;
@@ -28,8 +30,9 @@ pub(crate) struct Web {
 #[derive(Clone)]
 struct Server {
     client: Client,
+    /// Opens a connection for each request. It is created for the first request that stalls.
+    unpooled: Arc<OnceLock<Option<Client>>>,
     base: Url,
-    timeouts: Timeouts,
 }
 
 impl Web {
@@ -39,11 +42,10 @@ impl Web {
     /// `FORMAT_UNSUPPORTED` for a store of another format; `STORAGE`.
     pub(crate) fn open(base: &Url, name: String, timeouts: Timeouts) -> Result<Web> {
         let remote = Remote::new(name, timeouts)?;
-        // After a redirect, the `Referer` header would pass the query on to another server.
-        let client = Client::builder().user_agent("annals").referer(false).build().map_err(|error| {
+        let client = client_builder().build().map_err(|error| {
             Error::new(Code::Config, format!("cannot open {}: {}", remote.name, causes(&error)))
         })?;
-        let web = Web { server: Server { client, base: base.clone(), timeouts }, remote };
+        let web = Web { server: Server { client, unpooled: Arc::default(), base: base.clone() }, remote };
         if let Some(format) = web.text("format")? {
             backend::check_format(&web.remote.name, &format)?;
         }
@@ -67,17 +69,27 @@ impl Server {
     async fn get(self, name: String) -> Response<Bytes> {
         let mut url = self.base.clone();
         url.set_path(&format!("{}/{name}", self.base.path().trim_end_matches('/')));
-        let mut request = self.client.get(url);
+        let mut request = self.client().get(url);
         // Only segments are immutable. Any other file may have been replaced, or created since a cached 404.
         if backend::segment_hash(&name).is_none() {
             request = request.header(CACHE_CONTROL, "no-cache").header(PRAGMA, "no-cache");
         }
-        let response = self.timeouts.respond(request.send()).await?.error_for_status()?;
+        let response = request.send().await?.error_for_status()?;
         let next = |mut response: reqwest::Response| async move {
             reqwest::Result::Ok(response.chunk().await?.map(|part| (part, response)))
         };
         Ok(download(try_unfold(response, next)).await?)
     }
+
+    fn client(&self) -> &Client {
+        let build = || client_builder().pool_max_idle_per_host(0).build().ok();
+        is_resent().then(|| self.unpooled.get_or_init(build).as_ref()).flatten().unwrap_or(&self.client)
+    }
+}
+
+fn client_builder() -> ClientBuilder {
+    // After a redirect, the `Referer` header would pass the query on to another server.
+    Client::builder().user_agent("annals").referer(false)
 }
 
 impl Backend for Web {

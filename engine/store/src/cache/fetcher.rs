@@ -2,6 +2,7 @@
 //!
 //! A *request* is shared by everyone who wants its segment, and lives for as long as one of them holds it. The queues
 //! do not, so dropping a request cancels it. A reader that waits for a queued request runs it on its own thread.
+//! A [`Supervised`] one does that only if the segment is near, because it must be able to stop waiting.
 
 use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
@@ -15,21 +16,30 @@ use annals_db::segment::{Fetch, FetchHint, Hash, Segment};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::memory::MemoryCache;
+use super::waiting::{FetchStatus, Supervised};
 use crate::Result;
 use crate::spans::{self, FetchSpan};
 use crate::traffic::{Origin, Wait};
 
 /// The assumed weight of a segment before any has been fetched.
 const FIRST_WEIGHT: u64 = 128 << 10;
-/// How long an idle thread is kept. The allocator keeps several MiB for each thread that decodes segments.
+/// How long an idle thread is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time, a fetched segment gives up its memory if others need it, and an error is no longer returned.
 const EXPIRY: Duration = Duration::from_secs(2);
 /// The most requests that hints may queue, because no reader limits those.
 const MAX_QUEUED_HINTS: usize = 64;
+/// The remote sources have stalled if no segment has arrived for this long. A single request is resent sooner.
+const STALL_TIME: Duration = Duration::from_secs(2);
 
 thread_local! {
     static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
+    static IS_FETCH_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this is one of the threads of a [`Fetcher`].
+pub(super) fn is_fetch_thread() -> bool {
+    IS_FETCH_THREAD.get()
 }
 
 /// While this exists, the segments that this thread fetches ahead wait for those of other readers, and leave them a
@@ -56,12 +66,19 @@ impl Drop for Background {
 
 /// A decoded segment, its source, and its stored size.
 pub(super) type Fetched = (Arc<Segment>, Origin, usize);
-/// Reads one segment from any source. Its flag is whether that is part of a long read. Blocks.
-pub(super) type Source = dyn Fn(&Hash, bool) -> Result<Fetched> + Send + Sync;
+
+/// Where a fetcher gets its segments.
+pub(super) trait Source: Send + Sync {
+    /// Reads one segment. `is_passing` if that is part of a long read. Blocks.
+    fn fetch(&self, hash: &Hash, is_passing: bool) -> Result<Fetched>;
+
+    /// Whether the segment is expected on a local disk.
+    fn is_near(&self, hash: &Hash) -> bool;
+}
 
 /// The requests of one port, and the threads that run them.
 pub(super) struct Fetcher {
-    source: Box<Source>,
+    source: Arc<dyn Source>,
     cache: Arc<MemoryCache>,
     max_threads: usize,
     /// a moving average of the weight of fetched segments
@@ -74,6 +91,8 @@ struct State {
     requests: HashMap<Hash, Weak<Request>>,
     /// the number of `requests` at which the dropped ones are removed
     purge_at: usize,
+    /// the requests for which a supervised reader is waiting
+    awaited: VecDeque<Queued>,
     foreground: VecDeque<Queued>,
     background: VecDeque<Queued>,
     threads: usize,
@@ -81,6 +100,8 @@ struct State {
     idle: Vec<Thread>,
     running_background: usize,
     last_expiry: Option<Instant>,
+    /// when a supervised reader first waited in vain after the last remote segment had arrived
+    silent_since: Option<Instant>,
     is_closed: bool,
 }
 
@@ -91,6 +112,7 @@ enum Queued {
 }
 
 pub(super) struct Request {
+    this: Weak<Request>,
     fetcher: Arc<Fetcher>,
     hash: Hash,
     /// It is part of a long read, and should not displace other segments from the cache.
@@ -103,6 +125,7 @@ struct Progress {
     stage: Stage,
     /// its share of [`MemoryCache::fetching`]
     reserved: u64,
+    has_panicked: bool,
 }
 
 enum Stage {
@@ -118,7 +141,7 @@ enum Stage {
 }
 
 impl Fetcher {
-    pub(super) fn new(source: Box<Source>, cache: Arc<MemoryCache>, max_threads: usize) -> Arc<Fetcher> {
+    pub(super) fn new(source: Arc<dyn Source>, cache: Arc<MemoryCache>, max_threads: usize) -> Arc<Fetcher> {
         let (mean_weight, state) = (AtomicU64::new(FIRST_WEIGHT), Mutex::default());
         Arc::new(Fetcher { source, cache, max_threads, mean_weight, state })
     }
@@ -157,7 +180,8 @@ impl Fetcher {
     /// Ends the threads. Readers then run their requests themselves.
     pub(super) fn close(&self) {
         let mut state = self.state();
-        (state.is_closed, state.foreground, state.background) = (true, VecDeque::new(), VecDeque::new());
+        state.is_closed = true;
+        state.queues().into_iter().for_each(VecDeque::clear);
         state.idle.iter().for_each(Thread::unpark);
     }
 
@@ -168,11 +192,12 @@ impl Fetcher {
         let weight = self.mean_weight.load(Ordering::Relaxed);
         let reserved = weight.max(hint.stored_bytes);
         self.cache.fetching.fetch_add(reserved, Ordering::Relaxed);
-        let request = Arc::new(Request {
+        let request = Arc::new_cyclic(|this| Request {
+            this: this.clone(),
             fetcher: self.clone(),
             hash: *hash,
             is_passing: self.cache.is_long_read(weight.saturating_mul(hint.series as u64)),
-            progress: Mutex::new(Progress { stage: Stage::Queued, reserved }),
+            progress: Mutex::new(Progress { stage: Stage::Queued, reserved, has_panicked: false }),
             ended: Condvar::new(),
         });
         if state.requests.len() >= state.purge_at {
@@ -188,6 +213,11 @@ impl Fetcher {
         }
         let queue = if IS_BACKGROUND.get() { &mut state.background } else { &mut state.foreground };
         queue.push_back(request);
+        self.wake_thread(state);
+    }
+
+    /// Has a thread look at the queues, unless all are busy.
+    fn wake_thread(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         if let Some(thread) = state.idle.pop() {
             drop(state);
             return thread.unpark();
@@ -204,13 +234,23 @@ impl Fetcher {
         }
     }
 
+    /// Queues a request before all that nobody is waiting for.
+    fn prioritize(self: &Arc<Self>, request: &Request) {
+        let mut state = self.state();
+        if !state.is_closed && matches!(request.progress().stage, Stage::Queued) {
+            state.awaited.push_back(Queued::Held(request.this.clone()));
+            self.wake_thread(state);
+        }
+    }
+
     fn work(&self) {
+        IS_FETCH_THREAD.set(true);
         let (mut state, mut is_idle) = (self.state(), false);
         while !state.is_closed {
             let has_room = state.running_background < self.max_threads - self.max_threads / 4;
-            let is_background = state.foreground.is_empty() && has_room;
-            let queue = if is_background { &mut state.background } else { &mut state.foreground };
-            let Some(next) = queue.pop_front() else {
+            let foreground = state.awaited.pop_front().or_else(|| state.foreground.pop_front());
+            let is_background = foreground.is_none() && has_room;
+            let Some(next) = (if is_background { state.background.pop_front() } else { foreground }) else {
                 if is_idle {
                     break;
                 }
@@ -276,9 +316,13 @@ impl Fetcher {
 }
 
 impl State {
+    fn queues(&mut self) -> [&mut VecDeque<Queued>; 3] {
+        [&mut self.awaited, &mut self.foreground, &mut self.background]
+    }
+
     fn purge(&mut self) {
         self.requests.retain(|_, request| request.strong_count() > 0);
-        for queue in [&mut self.foreground, &mut self.background] {
+        for queue in self.queues() {
             queue.retain(|queued| !matches!(queued, Queued::Held(request) if request.strong_count() == 0));
         }
         self.purge_at = 2 * self.requests.len() + 64;
@@ -302,7 +346,7 @@ impl Request {
             fn drop(&mut self) {
                 let mut progress = self.0.progress();
                 if matches!(progress.stage, Stage::Running) {
-                    progress.stage = Stage::Queued;
+                    (progress.stage, progress.has_panicked) = (Stage::Queued, true);
                 }
                 self.0.ended.notify_all();
             }
@@ -316,7 +360,10 @@ impl Request {
         let (_ending, Fetcher { source, cache, mean_weight, .. }) = (Ending(self), &*self.fetcher);
         // Another request may have ended since the reader missed the segment.
         let cached = cache.get(&self.hash).map(|segment| (segment, Origin::Memory, 0));
-        let outcome = cached.map_or_else(|| source(&self.hash, self.is_passing), Ok);
+        let outcome = cached.map_or_else(|| source.fetch(&self.hash, self.is_passing), Ok);
+        if matches!(outcome, Ok((_, Origin::Store | Origin::Remote, _))) {
+            self.fetcher.state().silent_since = None;
+        }
         let weight = outcome.as_ref().map_or(0, |(segment, ..)| segment.weight() as u64);
         if weight > 0 {
             mean_weight.store((mean_weight.load(Ordering::Relaxed) * 15 + weight) / 16, Ordering::Relaxed);
@@ -324,13 +371,13 @@ impl Request {
         let mut progress = self.progress();
         cache.fetching.fetch_add(weight, Ordering::Relaxed);
         cache.fetching.fetch_sub(progress.reserved, Ordering::Relaxed);
-        *progress =
-            Progress { stage: Stage::Done { outcome, at: Instant::now(), is_read: false }, reserved: weight };
+        progress.reserved = weight;
+        progress.stage = Stage::Done { outcome, at: Instant::now(), is_read: false };
     }
 
     /// Waits for the segment. The first reader adds it to the cache.
     pub(super) fn outcome(&self) -> Result<Arc<Segment>> {
-        let mut progress = self.ended();
+        let mut progress = self.ended()?;
         let Stage::Done { outcome, is_read, .. } = &mut progress.stage else {
             drop(progress);
             return self.fetcher.get(&self.hash);
@@ -344,12 +391,20 @@ impl Request {
         Ok(segment)
     }
 
-    fn ended(&self) -> MutexGuard<'_, Progress> {
-        let mut progress = self.progress();
+    /// Fails if the [`Supervised`] reader stops waiting.
+    fn ended(&self) -> Result<MutexGuard<'_, Progress>> {
+        let progress = self.progress();
         if progress.has_ended() {
-            return progress;
+            return Ok(progress);
         }
+        drop(progress);
         let (span, _waiting) = (FetchSpan::begin(), Wait::Fetch.begin());
+        if Supervised::is_active() && !self.fetcher.source.is_near(&self.hash) {
+            Supervised::check()?;
+            self.fetcher.prioritize(self);
+            Supervised::wait(&|timeout| self.poll(timeout))?;
+        }
+        let mut progress = self.progress();
         while !progress.has_ended() {
             drop(progress);
             self.run_if_queued();
@@ -363,14 +418,33 @@ impl Request {
         if let (Some(span), Stage::Done { outcome: Ok((_, origin, bytes)), .. }) = (span, &progress.stage) {
             span.end(*origin, *bytes);
         }
-        progress
+        Ok(progress)
+    }
+
+    /// Waits for at most `timeout` for a thread to run it. If none will, it runs on this one.
+    fn poll(&self, timeout: Duration) -> FetchStatus {
+        let waited =
+            self.ended.wait_timeout_while(self.progress(), timeout, |progress| !progress.has_ended());
+        let (progress, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if progress.has_ended() {
+            return FetchStatus::Done;
+        }
+        let has_panicked = progress.has_panicked;
+        drop(progress);
+        let mut state = self.fetcher.state();
+        let is_stalled = state.silent_since.get_or_insert_with(Instant::now).elapsed() >= STALL_TIME;
+        let is_served = !has_panicked && !state.is_closed && state.threads > 0;
+        drop(state);
+        if !is_served {
+            self.run_if_queued();
+        }
+        if is_stalled && is_served { FetchStatus::Stalled } else { FetchStatus::Pending }
     }
 
     /// Gives up its memory. A segment that nobody has read goes to the cache, for a reader that is late or retries.
     fn release(&self, progress: &mut Progress) {
-        let Progress { stage, reserved } =
-            std::mem::replace(progress, Progress { stage: Stage::Expired, reserved: 0 });
-        self.fetcher.cache.fetching.fetch_sub(reserved, Ordering::Relaxed);
+        let stage = std::mem::replace(&mut progress.stage, Stage::Expired);
+        self.fetcher.cache.fetching.fetch_sub(std::mem::take(&mut progress.reserved), Ordering::Relaxed);
         if let Stage::Done { outcome: Ok((segment, ..)), is_read: false, .. } = stage {
             self.fetcher.cache.insert(self.hash, &segment, self.is_passing);
         }
@@ -393,7 +467,7 @@ impl Fetch for Request {
     }
 
     fn has_failed(&self) -> bool {
-        matches!(self.progress().stage, Stage::Done { outcome: Err(_), .. })
+        matches!(self.progress().stage, Stage::Done { outcome: Err(_), .. }) || Supervised::has_given_up()
     }
 
     fn wait(&self) {

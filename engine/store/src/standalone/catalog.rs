@@ -88,7 +88,7 @@ impl LogFiles {
         });
         let recorded = numbers.max().unwrap_or(0);
         // A root precedes its record, so only a listing that follows the records is proof.
-        if recorded <= known || recorded <= self.list()?.root() {
+        if recorded <= known || recorded <= self.newest_root_number()? {
             return Ok(None);
         }
         Ok(Some(self.lost(&self.root(recorded), "missing").hint(format!(
@@ -101,7 +101,7 @@ impl LogFiles {
     /// Removes the records of the roots that the log lacks.
     pub(super) fn forget_missing_roots(&self) -> Result<()> {
         let records = self.records()?;
-        let newest = self.list()?.root();
+        let newest = self.newest_root_number()?;
         self.remove_records(records, |event| matches!(event, Event::Indexed(number) if number > newest))
     }
 
@@ -121,7 +121,7 @@ impl Log {
             records.iter().any(|record| record.event == Event::Deleted && Some(record.incarnation) == live)
         };
         // A deletion precedes its record, so only a read that follows the records is proof.
-        if !is_deleted(self) || !is_deleted(&Log::read_intact(self.files().clone(), None)?.0) {
+        if !is_deleted(self) || !is_deleted(&Log::read_intact(self.files().clone())?.0) {
             return self.files().missing_root(records, self.root().number);
         }
         let name = self.files().name();

@@ -44,7 +44,7 @@ impl Log {
         let (store, name, original) = (&files.store.location, files.name(), files.of(&origin)?);
         let diverged =
             |message, hint| Err(Error::new(Code::Diverged, message).with("database", name).hint(hint));
-        let (log, damage) = Log::read_intact(original.clone(), None)?;
+        let (log, damage) = Log::read_intact(original.clone())?;
         if log.incarnation() == incarnation {
             return diverged(
                 format!("{store}: {LOGS}/{name} is a copy of the log of database '{origin}'"),
@@ -138,7 +138,7 @@ impl LogFiles {
             Err(error) if is_gone(&error) => None,
             root => root?.index,
         };
-        let head = match Log::read_intact(self.clone(), None) {
+        let head = match Log::read_intact(self.clone()) {
             Err(error) if is_gone(&error) => None,
             read => read?.0.incarnation(),
         };

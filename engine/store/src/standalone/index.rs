@@ -119,7 +119,7 @@ impl StoredIndex {
             sink.flush()?;
             describe(&*source.port(), self.incarnation, rebuilt).map(Some)
         })?;
-        Log::read_intact(files.clone(), None)?.1.map_or(Ok(is_replaced), Err)
+        Log::read_intact(files.clone())?.1.map_or(Ok(is_replaced), Err)
     }
 }
 
@@ -163,13 +163,13 @@ impl Successor {
             Err(error) => {
                 collect::remove_segments(backend, &sink.written)?;
                 // If another job was first, the segments that this one reads may have been collected.
-                return if files.list()?.root() >= self.number { Ok(false) } else { Err(error) };
+                return if files.newest_root_number()? >= self.number { Ok(false) } else { Err(error) };
             }
         };
         let bytes = root.encode();
         let is_ours = match backend.create_or_get(&files.root(self.number), &bytes) {
             // A full disk must not fill up further. After any other error, the request may still take effect.
-            Err(error) if error.code() == Code::DiskFull && files.list()?.root() < self.number => {
+            Err(error) if error.code() == Code::DiskFull && files.newest_root_number()? < self.number => {
                 return collect::remove_segments(backend, &sink.written).and(Err(error));
             }
             held => held? == bytes,
@@ -187,6 +187,7 @@ impl Successor {
                 Err(error) if is_gone(&error) => {}
                 in_use => collect::remove_expired(files, grace, &in_use?)?,
             }
+            files.record_start(&root)?;
         } else {
             collect::remove_segments(backend, &sink.written)?;
         }

@@ -3,7 +3,8 @@
 //! Entries that a root covers are deleted, so a stale writer can create one again: a *stray*. One rule makes strays
 //! harmless: **an entry that was read or written counts only if a listing made afterwards shows no root that covers
 //! it.** The newest root is never deleted, so such a position has never been collected, and its file is the first that
-//! was ever created there. The same holds for a root file that is still the newest after it was read.
+//! was ever created there. The same holds for a root file that is still the newest after it was read, and for a
+//! file that is read with the entity tag that it had in such a listing.
 //!
 //! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value,
 //! [`priority`] keeps writers from starving, and [`gaps`] keeps them from taking the position of a lost entry.
@@ -32,7 +33,7 @@ use super::Standalone;
 use super::catalog::Event;
 use super::format::{Batch, Entry, RootFile};
 use super::index::IndexJob;
-use super::log_files::{Listing, LogFiles};
+use super::log_files::LogFiles;
 use crate::Result;
 use crate::backend::remote::is_remote;
 use crate::backend::shared::is_in_doubt;
@@ -76,7 +77,7 @@ pub enum Appended {
 impl Log {
     /// Reads a log up to the first file that is missing, corrupt or replaced, and also returns the error for that file.
     /// Such a log must not be written.
-    pub(super) fn read_intact(files: LogFiles, hint: Option<Listing>) -> Result<(Log, Option<Error>)> {
+    pub(super) fn read_intact(files: LogFiles) -> Result<(Log, Option<Error>)> {
         let (confirmed, tip) = (State::default(), State::default());
         let mut log = Log {
             files,
@@ -89,7 +90,7 @@ impl Log {
             last_listed: 0,
             last_in_doubt: 0,
         };
-        let damage = match log.load(hint) {
+        let damage = match log.load() {
             Err(error) if is_damage(&error) => Some(log.with_recovery_hint(error)),
             loaded => loaded.map(|()| None)?,
         };
@@ -279,7 +280,7 @@ impl Log {
     /// The outcome of writing `entry`, encoded as `bytes`, given that the file after the tip contains `held`.
     fn confirm_write(&mut self, entry: &Entry, bytes: &Bytes, held: Bytes) -> Result<Appended> {
         let position = self.tip.position + 1;
-        let (file, listing) = (self.files.entry(position), self.files.list()?);
+        let (file, listing) = (self.files.entry(position), self.files.list_after(self.root.position)?);
         self.note(&listing);
         if let Some(error) = self.rollback(&listing)? {
             // It would be an entry after a gap in the log that has replaced this one.
@@ -295,7 +296,7 @@ impl Log {
         let applied = if listing.root() == self.root.number {
             self.confirm(vec![held])?
         } else {
-            self.catch_up(listing, true)?
+            self.catch_up(listing)?
         };
         if applied.contains(bytes) {
             return Ok(Appended::Committed);

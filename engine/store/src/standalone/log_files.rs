@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::Shared;
 use super::format::{Index, RootFile};
 use crate::backend::remote::is_remote;
-use crate::backend::shared::SharedBackend;
+use crate::backend::shared::{SharedBackend, Tagged};
 use crate::{Result, cache};
 
 pub(super) const LOGS: &str = "logs";
@@ -38,6 +38,10 @@ pub(super) struct Listing {
     pub(super) roots: BTreeSet<u64>,
     /// whether a writer has requested priority; always false in a directory
     pub(super) has_priority: bool,
+    /// the entries up to this position were not listed
+    pub(super) after: u64,
+    /// the entity tags of the files, by their full names
+    tags: HashMap<String, String>,
 }
 
 impl LogFiles {
@@ -92,23 +96,35 @@ impl LogFiles {
         format!("{}/{number:0DIGITS$}", self.retired_folder())
     }
 
-    /// Lists the roots, and also the entries if that costs no more.
-    pub(super) fn list(&self) -> Result<Listing> {
+    /// The number of the newest root, or 0 if there is none.
+    pub(super) fn newest_root_number(&self) -> Result<u64> {
+        Ok(self.list_after(u64::MAX)?.root())
+    }
+
+    /// Lists the roots, and also the entries after `position` if that costs no more.
+    pub(super) fn list_after(&self, position: u64) -> Result<Listing> {
         if self.store.policy.is_remote {
-            return self.list_all();
+            return self.list_entries_after(position);
         }
         Ok(Listing { roots: self.numbers(&self.roots_folder())?, ..Listing::default() })
     }
 
-    /// Lists the entries and then the roots.
+    /// Lists all entries and then the roots. In a bucket with versioning, that steps over every entry that was deleted.
     pub(super) fn list_all(&self) -> Result<Listing> {
+        self.list_entries_after(0)
+    }
+
+    /// Lists the entries and then the roots. In a bucket, it skips the entries up to `position`.
+    pub(super) fn list_entries_after(&self, position: u64) -> Result<Listing> {
         if !self.store.policy.is_remote {
             let entries = Some(self.entry_positions()?);
-            return Ok(Listing { entries, roots: self.numbers(&self.roots_folder())?, has_priority: false });
+            return Ok(Listing { entries, roots: self.numbers(&self.roots_folder())?, ..Listing::default() });
         }
-        let mut listing = Listing { entries: Some(BTreeSet::new()), ..Listing::default() };
-        for file in self.backend().names(&format!("{LOGS}/{}", self.name))? {
+        let mut listing = Listing { entries: Some(BTreeSet::new()), after: position, ..Listing::default() };
+        let folder = format!("{LOGS}/{}", self.name);
+        for (file, tag) in self.backend().names_after(&folder, &format!("{ENTRIES}/{position:0DIGITS$}"))? {
             listing.add(&file);
+            listing.tags.extend(tag.map(|tag| (format!("{folder}/{file}"), tag)));
         }
         Ok(listing)
     }
@@ -138,9 +154,9 @@ impl LogFiles {
 
     /// Reads and confirms the newest root, or returns the state before the first entry if there is none.
     pub(super) fn newest_root(&self) -> Result<RootFile> {
-        let mut number = self.list()?.root();
+        let mut number = self.newest_root_number()?;
         while number > 0 {
-            let (root, newest) = (self.read_root(number), self.list()?.root());
+            let (root, newest) = (self.read_root(number), self.newest_root_number()?);
             if newest == number {
                 return root;
             }
@@ -181,26 +197,21 @@ impl LogFiles {
 }
 
 impl Listing {
-    /// Groups the names of the files in [`LOGS`] by log, and ignores foreign files.
-    pub(super) fn by_name(files: &[String]) -> HashMap<String, Listing> {
-        let mut logs: HashMap<String, Listing> = HashMap::new();
-        for (name, file) in files.iter().filter_map(|file| file.split_once('/')) {
-            if is_name(name) {
-                logs.entry(name.to_owned()).or_default().add(file);
-            }
-        }
-        logs.retain(|_, listing| listing.entries.is_some());
-        logs
+    /// The content that was read from `file`, if the file was the same when it was listed.
+    pub(super) fn unchanged(&self, file: &str, read: Option<Tagged<Bytes>>) -> Option<Bytes> {
+        let (bytes, tag) = read?;
+        (*self.tags.get(file)? == tag?).then_some(bytes)
+    }
+
+    pub(super) fn has_tag(&self, file: &str) -> bool {
+        self.tags.contains_key(file)
     }
 
     fn add(&mut self, file: &str) {
         self.has_priority |= file == PRIORITY;
         match file.split_once('/').and_then(|(folder, name)| Some((folder, number(name)?))) {
             Some((ENTRIES, position)) => self.entries.get_or_insert_default().insert(position),
-            Some((ROOTS, number)) => {
-                self.entries.get_or_insert_default();
-                self.roots.insert(number)
-            }
+            Some((ROOTS, number)) => self.roots.insert(number),
             _ => false,
         };
     }

@@ -41,7 +41,7 @@ impl Standalone {
             if let Some(index) = files.newest_root().ok().and_then(|root| root.index) {
                 replace_segments(&files, index.root, backup)?;
             }
-            while let (log, Some(_)) = Log::read_intact(files.clone(), None)?
+            while let (log, Some(_)) = Log::read_intact(files.clone())?
                 && let Some(gap) = Gap::after(&log)?
                 && let Some(entries) = gap.replacements(&log, backup)?
             {

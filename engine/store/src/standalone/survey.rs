@@ -244,7 +244,7 @@ impl Survey {
         if let Some(head) = log.head() {
             match head.db.base().map(|base| base.reachable()).transpose() {
                 // The index has just been replaced and collected. Its successor consists of it and newer segments.
-                Err(error) if is_gone(&error) && log.files().list()?.root() > log.root().number => {}
+                Err(error) if is_gone(&error) && log.files().newest_root_number()? > log.root().number => {}
                 segments => self.in_use.extend(segments?.into_iter().flatten()),
             }
             let (t, names) = self.live.entry(head.db.incarnation()).or_insert((T(0), Vec::new()));

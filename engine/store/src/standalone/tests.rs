@@ -1,5 +1,6 @@
 //! Tests of standalone stores in a directory and in memory. `races` has chosen interleavings, and `simulation` seeded
-//! ones. `losses` has missing and copied files, `restores` the creation of a database from a backup, and `loads` bulk loads.
+//! ones. `losses` has missing and copied files, `restores` the creation of a database from a backup, `loads` bulk loads, and
+//! `starts` the listings that skip deleted entries.
 
 mod frozen;
 mod hooked;
@@ -8,6 +9,7 @@ mod losses;
 mod races;
 mod restores;
 mod simulation;
+mod starts;
 
 use std::fs;
 use std::path::{Path, PathBuf};

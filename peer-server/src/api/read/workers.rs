@@ -198,6 +198,7 @@ impl Workers {
         }
         let (workers, context) = (self.clone(), RequestContext::current());
         spawn_blocking(move || {
+            let _supervised = job.supervise_worker();
             context.in_scope(|| trace_reads(&read_span(&job), || work(&workers, &job, &mut slot, sender)));
         });
         let sent = Box::pin(timeout_at((deadline.max(Instant::now()) + GRACE).into(), receiver)).await;

@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use annals_transport::client::balancing::BALANCED_HEADER;
 use annals_transport::repoll::{Executor, OnWake, Repolled};
@@ -48,10 +49,10 @@ use crate::auth::routes::MULTIPLEX_PATH;
 use crate::front_end::Listener;
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
+use idle::HeaderTimer;
 pub(super) use idle::IdleTimeouts;
-use idle::{HeaderTimer, until_request};
 pub use multiplex::with_multiplexing;
-use renewal::old_age;
+use renewal::{grace_period, old_age};
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
 use socket::{Socket, Stream};
@@ -60,18 +61,27 @@ use websocket::Upgrade;
 /// The first bytes that an HTTP/2 client sends.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
+/// How long an idle HTTP/1 connection waits for another request when the server drains. It is shorter than a drain's
+/// final wait.
+const DRAIN_LINGER: Duration = Duration::from_millis(250);
+
 const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
 
 /// Where a call comes from; in the extensions of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteAddr(pub SocketAddr);
 
-/// Drives a connection: asks it to end at its age, for renewal or when the server drains. Its calls continue until a grace
-/// period after its age, or until the server stops. A macro because hyper's two connection types share these methods but no trait.
+/// Drives a connection: asks it to end at its age, for renewal or when the server drains. Its calls continue until the
+/// [`grace_period`] after its age, or until the server stops. A macro because hyper's two connection types share these
+/// methods but no trait.
+///
+/// HTTP/1 can announce a close only in a response, and a request that crosses any other close fails. An idle connection is
+/// therefore left to its idle timeout, unless the server drains.
 macro_rules! until_end {
-    ($connection:expr, $shared:expr, $usage:expr, $is_http1:expr) => {{
+    ($connection:expr, $shared:expr, $usage:expr, $monitor:expr, $is_http1:expr) => {{
         let mut connection = std::pin::pin!($connection);
-        let drain = drain_begins($shared.readiness.draining());
+        // A connection that is made during a drain is there to check the server's health.
+        let draining = Some($shared.readiness.draining()).filter(|draining| !draining.is_cancelled());
         let mut age = std::pin::pin!(old_age($shared.limits.connection_age));
         let is_old = tokio::select! {
             biased;
@@ -80,26 +90,34 @@ macro_rules! until_end {
                     () = $shared.stop.cancelled() => None,
                     () = age.as_mut() => Some(true),
                     _ = renewal::due(&$shared, &$usage) => Some(false),
-                    () = drain => Some(false),
+                    () = drain_begins(draining.as_ref()) => Some(false),
                 }
             }) => is_old,
             result = connection.as_mut() => return result,
         };
         let Some(is_old) = is_old else { return Ok(()) };
-        if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
-            return result;
-        }
-        connection.as_mut().graceful_shutdown();
-        let expired = async {
+        $usage.is_closing.store(true, Relaxed);
+        let mut end = std::pin::pin!($shared.stop.run_until_cancelled(async {
             if !is_old {
                 age.await;
             }
-            tokio::time::sleep($shared.limits.connection_age_grace).await;
-        };
+            grace_period(&$shared.limits, &$monitor.bounded_calls, $is_http1.then_some(&*$usage)).await;
+        }));
+        if $is_http1 {
+            let drained = async {
+                drain_begins(draining.as_ref()).await;
+                tokio::time::sleep(DRAIN_LINGER).await;
+            };
+            tokio::select! {
+                result = connection.as_mut() => return result,
+                _ = end.as_mut() => return Ok(()),
+                () = drained => {}
+            }
+        }
+        connection.as_mut().graceful_shutdown();
         tokio::select! {
             result = connection.as_mut() => result,
-            () = $shared.stop.cancelled() => Ok(()),
-            () = expired => Ok(()),
+            _ = end => Ok(()),
         }
     }};
 }
@@ -217,11 +235,12 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
     // It is boxed, so that a WebSocket does not hold its memory.
     let http = Box::pin(async {
         match is_http2 {
-            true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage, false),
+            true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage, monitor, false),
             false => until_end!(
                 http1(&shared, listener, &usage).serve_connection(io, calls).with_upgrades(),
                 shared,
                 usage,
+                monitor,
                 true
             ),
         }
@@ -257,11 +276,11 @@ fn fault_of_client(error: &hyper::Error, is_http2: bool) -> Option<Reason> {
     Some(if is_excessive { Reason::StreamResets } else { Reason::ProtocolError })
 }
 
-/// Ends when draining begins; never for a connection made since, which is there to ask about health.
-async fn drain_begins(draining: CancellationToken) {
-    match draining.is_cancelled() {
-        true => std::future::pending().await,
-        false => draining.cancelled().await,
+/// Ends when `draining` is cancelled, if there is one.
+async fn drain_begins(draining: Option<&CancellationToken>) {
+    match draining {
+        Some(draining) => draining.cancelled().await,
+        None => std::future::pending().await,
     }
 }
 

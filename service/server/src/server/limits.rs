@@ -40,7 +40,7 @@ pub struct Limits {
     pub keepalive_timeout: Duration,
     /// The age, with 10% jitter, at which the client is asked to reconnect, so that load is rebalanced.
     pub connection_age: Option<Duration>,
-    /// The time from that request until the connection is closed.
+    /// The time from that request until the connection is closed. Calls with a maximum timeout still finish.
     pub connection_age_grace: Duration,
     /// A stream is terminated when its client has not read from it, or continued its request, for this long.
     pub stream_stall_timeout: Duration,

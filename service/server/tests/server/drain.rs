@@ -40,6 +40,19 @@ async fn a_drain_has_a_hard_limit() {
 }
 
 #[tokio::test]
+async fn a_read_outlasts_the_grace_period_of_an_old_connection() {
+    let limits = Limits {
+        connection_age: Some(Duration::from_secs(1)),
+        connection_age_grace: Duration::from_millis(500),
+        ..Limits::clients()
+    };
+    let stand = Stand::with_limits(limits).await;
+    let request = with_timeout(v1::QueryRequest::default(), Duration::from_secs(3));
+    let (_, error) = read_until_error(start_query(stand.reader(), request).await).await;
+    assert_eq!(error.code(), Code::DeadlineExceeded, "the connection was closed");
+}
+
+#[tokio::test]
 async fn an_old_connection_is_asked_to_leave_and_calls_go_on_over_a_new_one() {
     let limits = Limits {
         connection_age: Some(Duration::from_millis(200)),

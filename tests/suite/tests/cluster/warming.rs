@@ -117,6 +117,27 @@ async fn a_restart_of_all_servers_refills_the_memory_from_the_disk_cache() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broken_disk_cache_is_a_condition_that_fails_no_read() {
+    let folder = Folder::empty();
+    let _dev = start(&folder, &[]).await;
+    let (server, client, _) = peer_server(&folder, "cached", "cache.disk=100000000");
+    let is_reported = || http_get(&server.health, "/metrics").contains("condition=\"disk_cache\"");
+    let cache = folder.path().join("cache");
+    // The server creates a missing directory again.
+    eventually("a file replaces the directory", async || {
+        std::fs::remove_dir_all(&cache).and_then(|()| std::fs::write(&cache, "a file"))
+    })
+    .await;
+    eventually("it is reported", async || accept(is_reported(), |is_reported| *is_reported)).await;
+    read(&client).await;
+    std::fs::remove_file(&cache).expect("the file is there");
+    eventually("it is repaired", async || {
+        accept(cache.is_dir() && !is_reported(), |is_repaired| *is_repaired)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_have_the_working_set_of_the_writer() {
     let folder = Folder::empty();
     folder.stop_keeping_profile(start(&folder, &["--nodes", "3"]).await);

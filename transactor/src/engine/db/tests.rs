@@ -165,6 +165,27 @@ async fn a_checkpoint_completes_an_excision_whose_root_another_job_has_just_publ
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_checkpoint_fails_until_its_root_is_adopted() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&format!("file://{}/store", dir.path().display())).unwrap();
+    store.keep([b"creates the store"]).unwrap();
+    let running = group_with(Some(store), Some(dir.path())).await;
+    transact(&running, 1, SCHEMA).await.unwrap();
+    // An index job writes only segments, and adoption registers the root.
+    let obstacle = dir.path().join("store/roots");
+    std::fs::write(&obstacle, "a file").unwrap();
+    let error = running.checkpoint("people").await.err().unwrap();
+    assert_eq!((error.code(), error.detail("database")), (Code::Storage, Some("people")));
+    let slot = running.database("people", None).unwrap();
+    assert!(slot.root().is_some() && running.parts().replica.adopted(DB).is_none());
+
+    std::fs::remove_file(&obstacle).unwrap();
+    running.checkpoint("people").await.unwrap();
+    assert_eq!(running.parts().replica.adopted(DB), slot.root());
+    stop(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_database_is_garbage_of_a_shared_store_for_processes_that_never_knew_it() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&format!("file://{}/store", dir.path().display())).unwrap();

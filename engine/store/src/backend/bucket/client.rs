@@ -20,6 +20,8 @@ use object_store::{Certificate, ClientOptions, RetryConfig};
 use url::Url;
 
 use super::Objects;
+use super::connections::Connector;
+use super::credentials::LastingCredentials;
 use crate::Result;
 use crate::backend::remote::{Timeouts, causes};
 use crate::location::Provider;
@@ -45,7 +47,8 @@ pub(super) fn environment() -> Environment {
         .collect()
 }
 
-/// Creates the client without sending a request.
+/// Creates the client without sending a request. It is built twice, because only a client reveals its source of
+/// credentials.
 ///
 /// # Errors
 /// `CONFIG` for a missing or invalid setting.
@@ -65,7 +68,7 @@ pub(super) fn connect(
         value(environment, timeout).and_then(|text| SpanParser::new().parse_unsigned_duration(text).ok())
         && timeout > timeouts.deadline
     {
-        timeouts = Timeouts { deadline: timeout, response: timeout };
+        timeouts.deadline = timeout;
     }
     let prefix = Path::from_url_path(url.path()).map_err(|error| unusable(url, &error))?;
     Ok((
@@ -102,7 +105,11 @@ fn amazon(url: &Url, environment: &Environment) -> Result<Objects> {
     {
         builder = builder.with_allow_http(true);
     }
-    let built = builder.with_url(url.as_str()).with_retry(quick_retries()).build();
+    let builder = builder.with_url(url.as_str()).with_retry(quick_retries()).with_http_connector(Connector);
+    let built = builder
+        .clone()
+        .build()
+        .and_then(|plain| builder.with_credentials(LastingCredentials::new(plain.credentials())).build());
     Ok(Arc::new(built.map_err(|error| unusable(url, &error))?))
 }
 
@@ -116,7 +123,11 @@ fn google(url: &Url, environment: &Environment) -> Result<Objects> {
     for (key, value) in settings::<GoogleConfigKey>("GOOGLE_", environment)? {
         builder = builder.with_config(key, value);
     }
-    let built = builder.with_url(url.as_str()).with_retry(quick_retries()).build();
+    let builder = builder.with_url(url.as_str()).with_retry(quick_retries()).with_http_connector(Connector);
+    let built = builder
+        .clone()
+        .build()
+        .and_then(|plain| builder.with_credentials(LastingCredentials::new(plain.credentials())).build());
     Ok(Arc::new(built.map_err(|error| unusable(url, &error))?))
 }
 
@@ -132,7 +143,11 @@ fn azure(url: &Url, environment: &Environment) -> Result<Objects> {
     if let Some(text) = value(environment, "AZURITE_BLOB_STORAGE_URL") {
         endpoint("AZURITE_BLOB_STORAGE_URL", text)?;
     }
-    let built = builder.with_url(url.as_str()).with_retry(quick_retries()).build();
+    let builder = builder.with_url(url.as_str()).with_retry(quick_retries()).with_http_connector(Connector);
+    let built = builder
+        .clone()
+        .build()
+        .and_then(|plain| builder.with_credentials(LastingCredentials::new(plain.credentials())).build());
     Ok(Arc::new(built.map_err(|error| unusable(url, &error))?))
 }
 

@@ -12,10 +12,10 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, PutMode};
 use url::Url;
 
-use super::{Bucket, Objects, client, get};
+use super::{Bucket, Objects, client, entity_tag, get, get_tagged};
 use crate::Result;
-use crate::backend::remote::{Cause, Failure, Remote, Response, Retry, Timeouts};
-use crate::backend::shared::{SharedBackend, in_doubt};
+use crate::backend::remote::{Cause, Failure, Remote, Response, Retry};
+use crate::backend::shared::{SharedBackend, Tagged, in_doubt};
 use crate::location::Provider;
 use crate::traffic::{self, Request};
 
@@ -35,11 +35,15 @@ impl Bucket {
 
 impl SharedBackend for Bucket {
     fn get(&self, names: &[String]) -> Result<Vec<Option<Bytes>>> {
+        Ok(self.get_tagged(names)?.into_iter().map(|found| found.map(|(bytes, _)| bytes)).collect())
+    }
+
+    fn get_tagged(&self, names: &[String]) -> Result<Vec<Option<Tagged<Bytes>>>> {
         let Some(first) = names.first() else { return Ok(Vec::new()) };
         let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
         let one = move |name: String| {
             let (objects, path) = (objects.clone(), Path::from(name));
-            let attempt = move || get(objects.clone(), path.clone(), timeouts);
+            let attempt = move || get_tagged(objects.clone(), path.clone());
             async move { if_found(Retry::new(Request::Get, timeouts).run(attempt).await) }
         };
         let responses = stream::iter(names.to_vec()).map(one).buffered(CONCURRENT_READS).boxed();
@@ -47,15 +51,19 @@ impl SharedBackend for Bucket {
     }
 
     fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes> {
-        let (objects, path, timeouts) = (self.objects.clone(), Path::from(name), self.remote.timeouts);
-        let (bytes, undecided) = (bytes.clone(), Arc::<AtomicU32>::default());
+        let (objects, path, undecided) =
+            (self.objects.clone(), Path::from(name), Arc::<AtomicU32>::default());
         let counter = undecided.clone();
-        let attempt =
-            move || create_or_get(objects.clone(), path.clone(), bytes.clone(), timeouts, counter.clone());
-        self.remote.call(Request::Put, attempt).map_err(|failure| {
+        let attempt = move |bytes| create_or_get(objects.clone(), path.clone(), bytes, counter.clone());
+        self.upload(bytes.clone(), attempt).map_err(|failure| {
             let error = self.remote.error(name, &failure);
             if undecided.load(Ordering::SeqCst) > 0 { in_doubt(error) } else { error }
         })
+    }
+
+    fn names_after(&self, folder: &str, after: &str) -> Result<Vec<Tagged<String>>> {
+        let tagged = |object: ObjectMeta| Some((relative_name(&object, folder)?, entity_tag(object.e_tag)));
+        Ok(self.list_range(folder, Some(after), usize::MAX)?.into_iter().filter_map(tagged).collect())
     }
 
     fn few_names(&self, folder: &str) -> Result<Option<Vec<String>>> {
@@ -99,14 +107,13 @@ async fn create_or_get(
     objects: Objects,
     path: Path,
     bytes: Bytes,
-    timeouts: Timeouts,
     undecided: Arc<AtomicU32>,
 ) -> Response<Bytes> {
     traffic::transferred(Request::Put, bytes.len());
     undecided.fetch_add(1, Ordering::SeqCst);
     match objects.put_opts(&path, bytes.clone().into(), PutMode::Create.into()).await {
         Ok(_) => Ok(bytes),
-        Err(AlreadyExists { .. } | Precondition { .. }) => if_found(get(objects, path, timeouts).await)?
+        Err(AlreadyExists { .. } | Precondition { .. }) => if_found(get(objects, path).await)?
             .ok_or_else(|| Failure::new(Cause::Busy, "the upload conflicts with another request")),
         Err(error) => {
             let failure = Failure::from(error);
@@ -118,7 +125,7 @@ async fn create_or_get(
     }
 }
 
-fn if_found(response: Response<Bytes>) -> Response<Option<Bytes>> {
+fn if_found<T>(response: Response<T>) -> Response<Option<T>> {
     match response {
         Err(failure) if failure.cause == Cause::NotFound => Ok(None),
         response => response.map(Some),

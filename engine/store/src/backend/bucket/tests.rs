@@ -16,6 +16,7 @@ use object_store::{
 
 use super::*;
 use crate::Store;
+use crate::backend::remote::Timeouts;
 use crate::cache::{CachedPort, Caches, DiskCache};
 use crate::tests::with;
 

@@ -1,10 +1,13 @@
 //! Limits the bytes that are being uploaded to a bucket to what the link carries in a few seconds.
 //!
 //! An upload shows no progress before its response. Concurrent ones share the link, so on a slow link all of them would
-//! reach their deadline together.
+//! reach their deadline together. For the same reason, an upload counts as stalled only once the link could have sent
+//! all that are in flight.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use crate::backend::remote::{Retry, Timeouts};
 
 /// The limit while the speed of the link is unknown.
 const FIRST_WINDOW_BYTES: usize = 1 << 20;
@@ -27,6 +30,8 @@ struct State {
     window: Option<usize>,
     /// The size of all uploads that have succeeded.
     delivered: u64,
+    /// The bytes per second that the link has been seen to carry; 0 if it has not been measured.
+    rate: usize,
 }
 
 /// The part of the window that one upload has, until this is dropped.
@@ -46,6 +51,13 @@ impl Uplink {
         Share { uplink: self.clone(), bytes, started: Instant::now(), delivered_before: state.delivered }
     }
 
+    /// The attempts at an upload of this size.
+    pub(super) fn retry(self: &Arc<Self>, bytes: usize, mut timeouts: Timeouts) -> Retry {
+        timeouts.deadline += Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64);
+        let uplink = self.clone();
+        Retry::upload(timeouts, move || uplink.lock().upload_time(bytes))
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -56,21 +68,24 @@ impl State {
         self.in_flight < self.window.unwrap_or(FIRST_WINDOW_BYTES).max(1)
     }
 
+    /// The time for an upload of this size among those in flight, at half of the measured rate.
+    fn upload_time(&self, bytes: usize) -> Duration {
+        let rate = (self.rate / 2).max(MIN_BYTES_PER_SECOND);
+        Duration::from_secs_f64(self.in_flight.max(bytes) as f64 / rate as f64)
+    }
+
     /// Records that the link has carried `bytes` during an upload that took `elapsed`.
     fn measure(&mut self, bytes: u64, elapsed: Duration) {
         let capacity = (bytes as f64 * TARGET_TIME.div_duration_f64(elapsed)) as usize;
         // A fast upload may not have used the whole link, and a slow one may have met a slow server.
         let window = self.window.unwrap_or(FIRST_WINDOW_BYTES);
         self.window = Some(capacity.max(if elapsed > TARGET_TIME { window / 2 } else { window }));
+        let rate = (bytes as f64 / elapsed.as_secs_f64()) as usize;
+        self.rate = if elapsed > TARGET_TIME { rate } else { rate.max(self.rate) };
     }
 }
 
 impl Share {
-    /// The time that the upload needs beyond the usual deadline.
-    pub(super) fn extra_time(&self) -> Duration {
-        Duration::from_secs((self.bytes / MIN_BYTES_PER_SECOND) as u64)
-    }
-
     /// Adapts the window to the `outcome` of the upload, and returns that.
     pub(super) fn finish<E>(self, outcome: Result<(), E>) -> Result<(), E> {
         let mut state = self.uplink.lock();
@@ -79,7 +94,7 @@ impl Share {
             let bytes = state.delivered - self.delivered_before;
             state.measure(bytes, self.started.elapsed());
         } else {
-            state.window = None;
+            (state.window, state.rate) = (None, 0);
         }
         outcome
     }
@@ -117,5 +132,18 @@ mod tests {
         assert_eq!(fitting(&mut state), 8);
         (0..8).for_each(|_| state.measure(1 << 10, 4 * TARGET_TIME));
         assert_eq!(fitting(&mut state), 1);
+    }
+
+    #[test]
+    fn an_upload_gets_the_time_that_the_link_needs_for_all_in_flight() {
+        let mut state = State::default();
+        assert_eq!(state.upload_time(SEGMENT_BYTES), Duration::from_secs(8));
+        state.measure(8 << 20, Duration::from_secs(1));
+        state.measure(500, Duration::from_millis(30));
+        assert_eq!(state.upload_time(1 << 20), Duration::from_millis(250));
+        state.in_flight = 4 << 20;
+        assert_eq!(state.upload_time(1), Duration::from_secs(1));
+        state.measure(4 << 20, Duration::from_secs(16));
+        assert_eq!(state.upload_time(1), Duration::from_secs(32));
     }
 }

@@ -70,7 +70,7 @@ fn a_download_that_makes_progress_outlasts_its_deadline_and_a_stalled_one_does_n
         "/stalled" => Reply::Slow(vec![b'x'], Duration::from_secs(60)),
         _ => Reply::Status(404, Vec::new()),
     });
-    let timeouts = Timeouts { deadline: Duration::from_secs(2), response: Duration::from_secs(2) };
+    let timeouts = Timeouts { deadline: Duration::from_secs(2), stall: Duration::from_millis(500) };
     let web = Web::open(&server.url().parse().unwrap(), "the server".to_owned(), timeouts).unwrap();
     assert_eq!(web.text("slow").unwrap(), Some("x".repeat(60)));
     assert!(crate::backend::remote::is_outage(&web.text("stalled").unwrap_err()));

@@ -6,8 +6,35 @@ use annals_db::segment::Stats;
 use annals_edn::{Code, Error};
 
 use super::*;
+use crate::cache::Waiter;
 
 const LONG: Duration = Duration::from_secs(60);
+
+/// A source for which only the segments from 200 on are near.
+impl<F: Fn(&Hash) -> Result<Fetched> + Send + Sync> Source for F {
+    fn fetch(&self, hash: &Hash, _: bool) -> Result<Fetched> {
+        self(hash)
+    }
+
+    fn is_near(&self, hash: &Hash) -> bool {
+        hash.0[0] >= 200
+    }
+}
+
+/// Gives up when a fetch has stalled.
+struct Impatient;
+
+impl Waiter for Impatient {
+    fn wait(&self, poll: &dyn Fn(Duration) -> FetchStatus) -> Result<()> {
+        loop {
+            match poll(Duration::from_millis(10)) {
+                FetchStatus::Done => return Ok(()),
+                FetchStatus::Pending => {}
+                FetchStatus::Stalled => return Err(Error::new(Code::Cancelled, "it has stalled")),
+            }
+        }
+    }
+}
 
 /// A fetcher whose source reports each request, and responds when the test releases it.
 struct Gated {
@@ -19,13 +46,13 @@ struct Gated {
 fn gated(threads: usize) -> Gated {
     let ((begin, begun), (respond, responses)) = (channel(), channel::<Result<(), Code>>());
     let responses = Mutex::new(responses);
-    let source = move |hash: &Hash, _| {
+    let source = move |hash: &Hash| -> Result<Fetched> {
         let _ = begin.send(hash.0[0]);
         let response = responses.lock().unwrap().recv_timeout(LONG).unwrap_or(Err(Code::Internal));
         response.map_err(|code| Error::new(code, "the response"))?;
         Ok((Arc::new(Segment::Stats(Arc::new(Stats::default()))), Origin::Store, 1))
     };
-    Gated { fetcher: Fetcher::new(Box::new(source), MemoryCache::new(1 << 20), threads), begun, respond }
+    Gated { fetcher: Fetcher::new(Arc::new(source), MemoryCache::new(1 << 20), threads), begun, respond }
 }
 
 impl Gated {
@@ -82,6 +109,43 @@ fn a_reader_never_waits_for_a_thread() {
 }
 
 #[test]
+fn a_supervised_reader_leaves_a_stalled_fetch_and_reads_near_segments_itself() {
+    let gated = gated(1);
+    let _supervised = Supervised::begin(Impatient);
+    let request = gated.start(1);
+    assert_eq!(gated.next(), 1);
+    for number in [1, 2] {
+        assert_eq!(gated.fetcher.get(&Hash([number; 32])).unwrap_err().code(), Code::Cancelled);
+    }
+    assert!(request.has_failed() && !request.is_done(), "attempts must not wait for it again");
+
+    let fetcher = gated.fetcher.clone();
+    let reader = std::thread::spawn(move || {
+        let _supervised = Supervised::begin(Impatient);
+        fetcher.get(&Hash([200; 32])).is_ok()
+    });
+    assert_eq!(gated.next(), 200, "it does not wait for the only thread");
+    (0..2).for_each(|_| gated.respond.send(Ok(())).unwrap());
+    assert!(reader.join().unwrap());
+}
+
+#[test]
+fn a_supervised_reader_gets_the_panic_of_its_fetch() {
+    let source = |_: &Hash| -> Result<Fetched> { panic!("a bug") };
+    let fetcher = Fetcher::new(Arc::new(source), MemoryCache::new(1 << 20), 1);
+    let reader = std::thread::spawn(move || {
+        let _supervised = Supervised::begin(Impatient);
+        // On a busy host, the fetch can appear stalled before it has begun.
+        let request = fetcher.start(&Hash([7; 32]), FetchHint::default());
+        while !request.progress().has_panicked {
+            std::thread::yield_now();
+        }
+        request.wait();
+    });
+    assert!(reader.join().is_err());
+}
+
+#[test]
 fn readers_share_the_memory_budget() {
     let gated = gated(0);
     let mut numbers = 0..=u8::MAX;
@@ -125,11 +189,13 @@ fn a_task_that_waits_for_a_fetch_does_not_block_the_task_that_serves_it() {
 #[test]
 fn a_fetch_that_panics_is_repeated_by_the_next_reader_also_in_a_local_set() {
     let (calls, hash) = (AtomicU64::new(0), Hash([7; 32]));
-    let source = move |_: &Hash, _| match calls.fetch_add(1, Ordering::Relaxed) {
-        0 => panic!("a bug"),
-        _ => Err(Error::new(Code::DataLoss, "the response")),
+    let source = move |_: &Hash| -> Result<Fetched> {
+        match calls.fetch_add(1, Ordering::Relaxed) {
+            0 => panic!("a bug"),
+            _ => Err(Error::new(Code::DataLoss, "the response")),
+        }
     };
-    let fetcher = Fetcher::new(Box::new(source), MemoryCache::new(1 << 20), 0);
+    let fetcher = Fetcher::new(Arc::new(source), MemoryCache::new(1 << 20), 0);
     let (_request, other) = (fetcher.start(&hash, FetchHint::default()), fetcher.clone());
     assert!(std::thread::spawn(move || other.get(&hash)).join().is_err());
     let get = async { fetcher.get(&hash) };

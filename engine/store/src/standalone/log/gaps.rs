@@ -29,10 +29,10 @@ impl Log {
         if self.last_listed <= self.tip.position {
             return Ok(false);
         }
-        let listing = self.files.list_all()?;
+        let listing = self.files.list_entries_after(self.root.position)?;
         self.note(&listing);
         self.rollback(&listing)?.map_or(Ok(()), Err)?;
-        self.catch_up(listing, true).map(|_| true).map_err(|error| self.with_recovery_hint(error))
+        self.catch_up(listing).map(|_| true).map_err(|error| self.with_recovery_hint(error))
     }
 
     /// Removes the entry that this writer has created after the tip, and fails, if `listing` shows that it is in a gap.

@@ -11,6 +11,7 @@ use super::{Log, MAX_ATTEMPTS};
 use crate::Result;
 use crate::standalone::format::{Entry, RootFile};
 use crate::standalone::log_files::{LOGS, Listing};
+use crate::standalone::start::Start;
 use crate::standalone::{both, catalog};
 
 /// The number of entries that a writer requests from a bucket at once after it has lost.
@@ -31,31 +32,87 @@ impl Log {
     /// # Errors
     /// `DATA_LOSS` or `DIVERGED` if files are missing, corrupt or replaced; backend errors.
     pub fn refresh(&mut self) -> Result<()> {
-        let listing = self.files.list()?;
+        let listing = self.files.list_after(self.root.position)?;
         self.note(&listing);
         self.rollback(&listing)?.map_or(Ok(()), Err)?;
         if listing.root() == self.root.number && listing.last().is_some_and(|last| last <= self.tip.position)
         {
             return self.confirm(Vec::new()).map(drop);
         }
-        self.catch_up(listing, true).map(drop)
+        self.catch_up(listing).map(drop)
     }
 
     /// The first read. It lists the entries even in a directory, so that a gap is not mistaken for the end of the log.
-    pub(super) fn load(&mut self, hint: Option<Listing>) -> Result<()> {
-        let is_current = hint.is_none();
+    pub(super) fn load(&mut self) -> Result<()> {
+        if self.files.store.policy.is_remote {
+            return self.load_from(self.files.start()?);
+        }
         // In a directory, this shows that the log has had files.
         let roots = self.files.roots_folder();
-        let was_indexed = !self.files.store.policy.is_remote && self.files.backend().contains(&roots)?;
-        let listing = hint.map_or_else(|| self.files.list_all(), Ok)?;
-        self.note(&listing);
-        if !listing.is_empty() {
-            return self.catch_up(listing, is_current).map(drop);
-        }
-        if was_indexed {
+        let was_indexed = self.files.backend().contains(&roots)?;
+        let listing = self.files.list_all()?;
+        if was_indexed && listing.is_empty() {
             return Err(self.files.lost(&roots, "empty"));
         }
-        self.expect_no_lost_log()
+        self.load_listed(listing)
+    }
+
+    /// The first read in a bucket, which takes two round trips if the log has this `start`.
+    fn load_from(&mut self, start: Start) -> Result<()> {
+        let files = self.files.clone();
+        let root_names = Vec::from_iter((start.root > 0).then(|| files.root(start.root)));
+        let (listing, root) = both(
+            files.backend(),
+            || files.list_entries_after(start.position),
+            || files.backend().get_tagged(&root_names),
+        );
+        let listing = listing?;
+        let root = match root_names.first() {
+            None => Some(RootFile::default()),
+            Some(file) => listing
+                .unchanged(file, root.unwrap_or_default().pop().flatten())
+                .and_then(|bytes| RootFile::decode(start.root, &bytes)),
+        };
+        let root = root.filter(|root| Start::of(root) == start && listing.root() == start.root);
+        if let Some(root) = root.filter(|_| !listing.is_empty())
+            && self.load_unchanged(root, &listing)?
+        {
+            return Ok(());
+        }
+        if start.position == 0 {
+            return self.load_listed(listing);
+        }
+        if listing.root() > 0 {
+            self.load_listed(listing)?;
+        }
+        if self.root.position < start.position {
+            // The log is older than the start, so the listings have skipped entries that count.
+            self.load_listed(files.list_entries_after(self.root.position)?)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the index of the newest `root` of `listing` and the entries after it, in one round trip. Returns false, and
+    /// changes nothing, unless their tags show that they are the files that were listed.
+    fn load_unchanged(&mut self, root: RootFile, listing: &Listing) -> Result<bool> {
+        let (files, listed) =
+            (&self.files, listing.entries.as_ref().map_or(0, |entries| entries.len() as u64));
+        let names = Vec::from_iter((1..=listed).map(|count| files.entry(root.position + count)));
+        if !names.iter().all(|name| listing.has_tag(name)) {
+            return Ok(false);
+        }
+        let open = || root.index.as_ref().map(|index| files.open(index)).transpose();
+        let (read, base) = both(files.backend(), || files.backend().get_tagged(&names), open);
+        let entries = names.iter().zip(read?).map(|(name, read)| listing.unchanged(name, read));
+        let (Some(entries), Ok(base)) = (entries.collect(), base) else { return Ok(false) };
+        self.note(listing);
+        self.install(root, base)?;
+        self.confirm(entries).map(|_| true)
+    }
+
+    fn load_listed(&mut self, listing: Listing) -> Result<()> {
+        self.note(&listing);
+        if listing.is_empty() { self.expect_no_lost_log() } else { self.catch_up(listing).map(drop) }
     }
 
     /// Fails if the log has no files although the catalog has a database of this name.
@@ -68,7 +125,7 @@ impl Log {
         if listing.is_empty() {
             return Err(self.files.lost(&format!("the content of {LOGS}/{}", self.files.name()), "missing"));
         }
-        self.catch_up(listing, true).map(drop)
+        self.catch_up(listing).map(drop)
     }
 
     /// Remembers what the next write needs to know of a listing.
@@ -76,35 +133,33 @@ impl Log {
         (self.priority.is_listed, self.last_listed) = (listing.has_priority, listing.last().unwrap_or(0));
     }
 
-    /// Reads and confirms the files in `listing`, and those of a later listing unless it `is_current`. Returns the
-    /// entries that took effect.
-    pub(super) fn catch_up(&mut self, mut listing: Listing, mut is_current: bool) -> Result<Vec<Bytes>> {
-        let mut applied = Vec::new();
+    /// Reads and confirms the files in `listing`. Returns the entries that took effect.
+    pub(super) fn catch_up(&mut self, mut listing: Listing) -> Result<Vec<Bytes>> {
         for _ in 0..MAX_ATTEMPTS {
             let Unconfirmed { root, entries } = self.fetch(&listing)?;
             let files = &self.files;
             let index = root.as_ref().ok().and_then(|root| root.as_ref()?.index.as_ref());
+            let after = listing.after.max(self.root.position);
+            let list = || files.list_after(after);
             let (later, base) = match index {
-                Some(index) => both(files.backend(), || files.list(), || files.open(index).map(Some)),
-                None => (files.list(), Ok(None)),
+                Some(index) => both(files.backend(), list, || files.open(index).map(Some)),
+                None => (list(), Ok(None)),
             };
             // The index may have been collected after that listing.
-            let later = if base.is_err() { files.list()? } else { later? };
+            let later = if base.is_err() { list()? } else { later? };
             if later.root() == listing.root() {
                 if let Some(root) = root? {
                     let base = base.map_err(|error| files.unreadable_index(error))?;
                     self.install(root, base)?;
                 }
-                applied.extend(self.confirm(entries)?);
+                let applied = self.confirm(entries)?;
                 let position = self.confirmed.position;
                 if listing.last().is_some_and(|last| last > position) {
                     return Err(self.files.lost(&self.files.entry(position + 1), "missing"));
                 }
-                if is_current || later.last().is_some_and(|last| last <= position) {
-                    return Ok(applied);
-                }
+                return Ok(applied);
             }
-            (listing, is_current) = (later, true);
+            listing = later;
         }
         Err(self.contended())
     }
@@ -120,7 +175,9 @@ impl Log {
         let file = self.files.entry(self.tip.position);
         let is_explained = match &listing.entries {
             Some(entries) => entries.contains(&self.tip.position),
-            None => self.files.backend().contains(&file)? || self.files.list()?.root() > self.root.number,
+            None => {
+                self.files.backend().contains(&file)? || self.files.newest_root_number()? > self.root.number
+            }
         };
         Ok((!is_explained).then(|| self.files.lost(&file, "missing")))
     }

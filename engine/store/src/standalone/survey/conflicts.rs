@@ -10,6 +10,7 @@ use annals_edn::{Code, Error};
 
 use crate::standalone::catalog::{CATALOG, Record};
 use crate::standalone::log_files::{DIGITS, ENTRIES, LOGS, PRIORITY, RETIRED, ROOTS, is_name, number};
+use crate::standalone::start::Start;
 use crate::standalone::{FORMAT_FILE, Standalone};
 use crate::{Result, backend};
 
@@ -67,6 +68,7 @@ fn is_own(file: &str) -> bool {
             is_name(name) && number(last).is_some()
         }
         [LOGS, name, PRIORITY] => is_name(name),
+        [CATALOG, name, last] if Start::parse(last).is_some() => is_name(name),
         [CATALOG, ..] => file
             .split_once('/')
             .is_some_and(|(_, rest)| Record::parse(rest, SystemTime::UNIX_EPOCH).is_some()),

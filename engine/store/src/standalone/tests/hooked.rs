@@ -1,6 +1,6 @@
 //! A backend that calls a test before and after each request, so that the test can pause, fail or count it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use annals_db::build::SegmentSink;
@@ -8,7 +8,7 @@ use annals_db::segment::Hash;
 use bytes::Bytes;
 
 use crate::backend::memory::Memory;
-use crate::backend::shared::SharedBackend;
+use crate::backend::shared::{SharedBackend, Tagged};
 use crate::backend::{Backend, Found};
 use crate::standalone::{Policy, Standalone};
 use crate::{Caches, Result};
@@ -34,6 +34,8 @@ pub(super) struct Hooked {
     pub(super) is_afar: bool,
     /// whether every create is sent twice, as after a lost response
     pub(super) is_retrying: bool,
+    /// the name after which each listing of a log has begun
+    pub(super) offsets: Arc<Mutex<Vec<String>>>,
 }
 
 impl Hooked {
@@ -41,7 +43,13 @@ impl Hooked {
         files: &Arc<Memory>,
         hook: impl Fn(Call<'_>) -> Result<()> + Send + Sync + 'static,
     ) -> Hooked {
-        Hooked { files: files.clone(), hook: Box::new(hook), is_afar: false, is_retrying: false }
+        Hooked {
+            files: files.clone(),
+            hook: Box::new(hook),
+            is_afar: false,
+            is_retrying: false,
+            offsets: Arc::default(),
+        }
     }
 
     /// A process without a grace period, which indexes after three entries.
@@ -126,6 +134,26 @@ impl SharedBackend for Hooked {
             (self.hook)(Call::Get(names))?;
         }
         self.files.get(names)
+    }
+
+    fn get_tagged(&self, names: &[String]) -> Result<Vec<Option<Tagged<Bytes>>>> {
+        let tagged = |bytes: Bytes| (bytes.clone(), Some(Hash::of(&bytes).to_hex()));
+        Ok(self.get(names)?.into_iter().map(|found| found.map(tagged)).collect())
+    }
+
+    /// Like [`Hooked::names`], it is not atomic.
+    fn names_after(&self, folder: &str, after: &str) -> Result<Vec<Tagged<String>>> {
+        let list = |are_roots: bool| -> Result<Vec<Tagged<String>>> {
+            let names = self.files.names(folder)?.into_iter();
+            let names = names.filter(|name| name.as_str() > after && name.starts_with("roots/") == are_roots);
+            let tag = |name: &str| Some(Hash::of(&self.files.content(&format!("{folder}/{name}"))?).to_hex());
+            Ok(names.map(|name| (name.clone(), tag(&name))).collect())
+        };
+        self.offsets.lock().unwrap().push(after.to_owned());
+        (self.hook)(Call::List)?;
+        let entries = list(false)?;
+        (self.hook)(Call::Listing)?;
+        Ok([entries, list(true)?].concat())
     }
 
     fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes> {

@@ -3,11 +3,8 @@
 //! Proxies and connection pools typically reuse a connection for 60 seconds, and a request fails if the server closes
 //! it at that moment. A client that has authenticated therefore gets more time than one that may be stalling.
 
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use hyper::rt::{Sleep, Timer};
@@ -17,23 +14,6 @@ use crate::server::registry::Usage;
 
 /// The default time that a connection with a principal gets in addition to the header timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(70);
-
-/// How long a connection that is due to close waits for another request. It is shorter than a drain's final wait.
-const LINGER: Duration = Duration::from_millis(250);
-
-/// Drives a connection until it has a request in progress, or has been idle for [`LINGER`]. Returns its result if it
-/// ends first. HTTP/1 can announce a close only in a response, and a close between two requests makes the second fail.
-pub(super) async fn until_request<F: Future>(
-    mut connection: Pin<&mut F>,
-    usage: &Usage,
-) -> Option<F::Output> {
-    let request = poll_fn(|context| match connection.as_mut().poll(context) {
-        Poll::Ready(result) => Poll::Ready(Some(result)),
-        Poll::Pending if usage.working.load(Relaxed) > 0 => Poll::Ready(None),
-        Poll::Pending => Poll::Pending,
-    });
-    tokio::time::timeout(LINGER, request).await.ok().flatten()
-}
 
 /// How long an HTTP/1 connection may wait for the complete headers of its next request.
 #[derive(Clone, Copy)]

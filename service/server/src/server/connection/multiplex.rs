@@ -182,7 +182,7 @@ impl Session {
 
     /// Starts a call, unless it needs a stream of its own.
     fn start(&self, call: MultiplexedCall) -> Option<BoxFuture<'static, Ended>> {
-        let Calls { shared, usage, multiplexed, .. } = &self.connection;
+        let Calls { shared, usage, multiplexed, monitor, .. } = &self.connection;
         let MultiplexedCall { number, method, request, timeout_ms, traceparent } = call;
         let permit = Arc::clone(multiplexed).try_acquire_owned().ok()?;
         let route = routes::find(&method).filter(|route| is_carried(route.path))?;
@@ -192,7 +192,10 @@ impl Session {
         let timeout = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms.into()));
         let admitted = self.sender.admit(Head { route, parent: TraceParent::parse(&traceparent), timeout });
         let Multiplexer { methods, memory } = self.service.clone();
+        // The stream outlives a request to reconnect, so its later calls must not keep the connection open.
+        let token = (!monitor.bounded_calls.is_closed()).then(|| monitor.bounded_calls.token());
         Some(Box::pin(async move {
+            let _token = token;
             let mut out = Responses { messages: Vec::new(), is_too_large: false, buffers, bytes: 0 };
             let (methods, request, responses) = (&*methods, &request, &mut out);
             let serve = move |extensions| {

@@ -5,16 +5,21 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::TaskTracker;
 
 use crate::server::Shared;
 use crate::server::health::balancing::Balancing;
+use crate::server::limits::Limits;
 use crate::server::registry::Usage;
 
 /// A connection is busy once its calls have taken this long in total.
 const BUSY_MS: u64 = 5_000;
 /// Each call counts as at least this long, so that 100 short ones make a connection busy.
 const MIN_CALL_MS: u64 = 50;
+
+/// The shortest time between two checks of an old connection.
+const MIN_GRACE: Duration = Duration::from_millis(100);
 
 /// Counts a call that has ended. `duration` is evaluated only until the connection is busy.
 pub(super) fn record_call(usage: &Usage, duration: impl FnOnce() -> Duration) {
@@ -62,6 +67,26 @@ pub(super) async fn old_age(age: Option<Duration>) {
     match age {
         None => pending().await,
         Some(age) => sleep(spread(age, 0.1)).await,
+    }
+}
+
+/// Ends when an old connection may be closed. That interrupts only streams without an end, which clients resume: the
+/// `bounded_calls` finish first, and their responses get another period to be sent. With the usage of an `http1`
+/// connection, it does not end while that is idle.
+pub(super) async fn grace_period(limits: &Limits, bounded_calls: &TaskTracker, http1: Option<&Usage>) {
+    let is_idle = || http1.is_some_and(|usage| usage.working.load(Relaxed) == 0);
+    loop {
+        let was_idle = is_idle();
+        sleep(limits.connection_age_grace.max(MIN_GRACE)).await;
+        if !bounded_calls.is_empty() {
+            bounded_calls.close();
+            // A call that outlasts this has a client that does not read its response.
+            if timeout(limits.call_timeout_max, bounded_calls.wait()).await.is_err() {
+                return;
+            }
+        } else if !was_idle && !is_idle() {
+            return;
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use annals_wire::error::asks_to_reconnect;
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use http::header::CONNECTION;
-use http::{HeaderMap, HeaderValue, Response};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tokio::sync::oneshot;
@@ -132,6 +132,7 @@ where
         let mut progress = this.progress.take().expect("a future is not polled after it is ready");
         progress.call.may_pause.store(true, Relaxed);
         progress.has_responded = response.body().is_end_stream();
+        let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let (call, headers) = (&progress.call, response.headers_mut());
         // In HTTP/2, the equivalent of `connection: close` is a GOAWAY.
         let reconnects = match (call.is_grpc, call.is_http1) {
@@ -141,7 +142,9 @@ where
         if reconnects {
             call.usage.reconnect.notify_one();
         }
-        if call.is_http1 && call.must_close.load(Relaxed) {
+        if call.is_http1
+            && (call.must_close.load(Relaxed) || (call.usage.is_closing.load(Relaxed) && !is_upgrade))
+        {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         Poll::Ready(Ok(response.map(|body| ResponseBody { body, progress, written: None, abort: None })))

@@ -1,8 +1,10 @@
 //! The conditions of a process: its problems, whether or not they affect readiness. Each appears in the log, in the
 //! verbose health check, in the status of the process and in a metric.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use annals_edn::Error;
 use annals_transport::client::connect::names::NAMES;
 use annals_transport::tls::certificate::Facts;
 use annals_transport::tls::{TlsIdentity, WebTls};
@@ -19,6 +21,7 @@ const CERTIFICATE_EXPIRED: &str =
     "the certificate of this server has expired, so new connections to and from it fail";
 /// How often the conditions that every server can have are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const DISK_CACHE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The conditions of a process. Clones share them.
 #[derive(Clone)]
@@ -82,6 +85,21 @@ impl Conditions {
     #[must_use]
     pub fn expired_certificate(&self) -> Option<String> {
         self.list().into_iter().find(|it| it.name == CERTIFICATE).map(|it| it.message)
+    }
+
+    /// Keeps the warning `disk_cache` up to date with the result of `test`, which blocks. Runs until dropped.
+    pub async fn check_disk_cache(self, test: impl Fn() -> Result<(), Error> + Send + Sync + 'static) {
+        let test = Arc::new(test);
+        loop {
+            let test = test.clone();
+            if let Ok(tested) = tokio::task::spawn_blocking(move || test()).await {
+                self.set(
+                    "disk_cache",
+                    tested.err().map(|error| Condition::Warning(error.message().to_owned())),
+                );
+            }
+            tokio::time::sleep(DISK_CACHE_INTERVAL).await;
+        }
     }
 
     pub(crate) fn record(&self, report: &mut Report) {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 use tokio::time::Sleep;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::lease::{Lease, deadline_exceeded};
 use super::stalled_streams::{State, Stream, StreamMonitor};
@@ -23,7 +24,13 @@ pub(super) struct CallBody {
     lease: Lease,
     sleep: Option<Pin<Box<Option<Sleep>>>>,
     monitor: Option<Arc<StreamMonitor>>,
-    _guard: Option<CallGuard>,
+    _guard: Option<CallGuards>,
+}
+
+/// Makes a drain of the server and the end of an old connection wait for a call.
+pub(super) struct CallGuards {
+    pub(super) _server: CallGuard,
+    pub(super) _connection: Option<TaskTrackerToken>,
 }
 
 enum Source {
@@ -42,7 +49,7 @@ impl CallBody {
         body: Body,
         lease: Lease,
         monitor: Option<Arc<StreamMonitor>>,
-        guard: Option<CallGuard>,
+        guard: Option<CallGuards>,
     ) -> Self {
         Self { source: Source::Short { body, frames: 0 }, lease, sleep: None, monitor, _guard: guard }
     }

@@ -17,12 +17,12 @@ use http::{Extensions, HeaderMap, HeaderName, Request, Response};
 use pin_project_lite::pin_project;
 use tokio::time::{Instant, Sleep};
 
-use super::body::CallBody;
+use super::body::{CallBody, CallGuards};
 use super::dispatch::{Dispatched, dispatch};
 use super::lease::{Lease, Rights, draining};
 use super::stalled_streams::StreamMonitor;
 use crate::auth::routes::{Lifetime, Protocol, Route};
-use crate::server::health::{CallGuard, Readiness, State};
+use crate::server::health::{Readiness, State};
 
 const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
 
@@ -72,10 +72,13 @@ impl Deadlines {
         if (is_bounded || ends_at_drain) && self.readiness.state() == State::Draining {
             return Err(draining());
         }
-        let guard = is_bounded.then(|| self.readiness.begin_call());
         let limit = (route.lifetime != Lifetime::Unbounded).then_some(self.timeout_max);
         let deadline = set_deadline(request.extensions_mut(), requested, limit);
         let monitor = request.extensions_mut().remove::<Arc<StreamMonitor>>();
+        let guard = is_bounded.then(|| CallGuards {
+            _server: self.readiness.begin_call(),
+            _connection: monitor.as_ref().map(|monitor| monitor.bounded_calls.token()),
+        });
         let inner = Some(dispatch(&self.router, request, route, rights.http())?);
         let lease = Lease { deadline, rights, until_drain: ends_at_drain.then(|| self.readiness.clone()) };
         Ok(Timed { inner, lease, sleep: None, monitor, guard })
@@ -105,7 +108,7 @@ pin_project! {
         #[pin]
         sleep: Option<Sleep>,
         monitor: Option<Arc<StreamMonitor>>,
-        guard: Option<CallGuard>,
+        guard: Option<CallGuards>,
     }
 }
 

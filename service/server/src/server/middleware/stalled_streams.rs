@@ -13,6 +13,7 @@ use annals_edn::{Code, Error};
 use axum::body::Body;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 use super::lease::Lease;
 use crate::auth::permit::CHECK_INTERVAL;
@@ -24,6 +25,8 @@ pub(crate) struct StreamMonitor {
     cutoffs: Arc<Cutoffs>,
     streams: Mutex<Vec<Weak<Stream>>>,
     first: Notify,
+    /// Has a token for each running call with a maximum timeout. An old connection closes it, and waits for them.
+    pub(crate) bounded_calls: TaskTracker,
 }
 
 /// One watched body.
@@ -44,7 +47,13 @@ pub(crate) struct State {
 
 impl StreamMonitor {
     pub(crate) fn new(stall_timeout: Duration, cutoffs: Arc<Cutoffs>) -> Self {
-        Self { stall_timeout, cutoffs, streams: Mutex::default(), first: Notify::new() }
+        Self {
+            stall_timeout,
+            cutoffs,
+            streams: Mutex::default(),
+            first: Notify::new(),
+            bounded_calls: TaskTracker::new(),
+        }
     }
 
     /// Starts monitoring a body.

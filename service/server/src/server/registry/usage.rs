@@ -40,6 +40,8 @@ pub(crate) struct Usage {
     pub(crate) work_ms: AtomicU64,
     /// Whether its client has said, since the last check, that it finds new servers itself.
     pub(crate) is_balanced: AtomicBool,
+    /// Whether its client is being asked to reconnect. In HTTP/1, the next response does that.
+    pub(crate) is_closing: AtomicBool,
     /// Notified when the client should be asked to reconnect.
     pub(crate) reconnect: Notify,
     /// Notifies its waiters whenever the socket has been flushed.
@@ -70,6 +72,7 @@ impl Usage {
             resets: AtomicUsize::new(0),
             work_ms: AtomicU64::new(0),
             is_balanced: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             reconnect: Notify::new(),
             flushed: Notify::new(),
         };

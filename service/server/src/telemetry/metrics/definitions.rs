@@ -170,7 +170,7 @@ metrics! {
         QUERIES_MAX = Gauge "annals_queries_running_max" [] "Maximum number of results computed concurrently";
         QUERIES_QUEUED = Gauge "annals_queries_queued" [] "Reads waiting for a worker";
         QUERIES_REJECTED = Counter "annals_queries_rejected_total" ["reason"]
-            "Reads that failed with OVERLOADED, by reason: queue_full, queue_timeout, memory or memory_quota";
+            "Reads that failed with OVERLOADED, by reason: queue_full, queue_timeout, memory, memory_quota or stalled_store";
         QUERY_MEMORY = Gauge "annals_query_memory_bytes" [] "Memory granted to running reads";
         QUERY_MEMORY_MAX = Gauge "annals_query_memory_max_bytes" [] "Maximum memory granted to all reads together";
         CURSORS = Gauge "annals_cursors_kept" [] "Cached cursors waiting for their client to request the next page";

@@ -75,6 +75,25 @@ async fn a_connection_survives_rejections_whose_bodies_were_not_read() {
 }
 
 #[tokio::test]
+async fn a_connection_that_is_due_to_end_is_closed_only_by_a_response() {
+    let age = Duration::from_millis(500);
+    let limits =
+        Limits { connection_age: Some(age), connection_age_grace: Duration::ZERO, ..Limits::clients() };
+    let site = Site::with_limits(limits).await;
+    let mut connection = Connection::open(&site).await;
+    loop {
+        connection.post(AUTHORIZED, Some(0)).await;
+        match &*connection.response().await {
+            "200 close" => break,
+            response => assert_eq!(response, "200 pair:app 0"),
+        }
+        let unannounced = tokio::time::timeout(3 * age, connection.0.fill_buf()).await;
+        assert!(unannounced.is_err(), "the idle connection was closed");
+    }
+    crate::raw::closed(&mut connection.0).await;
+}
+
+#[tokio::test]
 async fn a_chunked_body_has_the_same_limit() {
     let site = Site::start().await;
     let mut connection = Connection::open(&site).await;

@@ -8,12 +8,17 @@ use annals_db::T;
 
 use crate::backend::bucket::client::{Environment, connect};
 use crate::backend::bucket::*;
+use crate::backend::remote::{Timeouts, is_resent};
+use crate::backend::shared::SharedBackend;
 use crate::tests::mock_server::{MockServer, Received, Reply};
 use crate::tests::{History, INCARNATION, store};
 use crate::{CachedPort, Caches, RemoteSegments, Store};
 
 /// For tests that wait until a request is given up.
-const SHORT: Timeouts = Timeouts { deadline: Duration::from_secs(1), response: Duration::from_millis(300) };
+const SHORT: Timeouts = Timeouts { deadline: Duration::from_secs(1), stall: Duration::from_millis(300) };
+/// For tests that count requests, which a busy host can delay.
+const NO_RESENDS: Timeouts = Timeouts { deadline: Duration::from_secs(30), stall: Duration::from_secs(30) };
+const QUICK_RESENDS: Timeouts = Timeouts { stall: Duration::from_millis(100), ..NO_RESENDS };
 
 /// The state of a mock bucket.
 #[derive(Default)]
@@ -112,7 +117,7 @@ fn bucket(server: &MockServer, timeouts: Timeouts, more: &[(&str, &str)]) -> Buc
 /// The bucket as a backup of `source`.
 fn backup(server: &MockServer, source: &Store) -> Store {
     let (backend, source): (Arc<dyn Backend>, _) =
-        (Arc::new(bucket(server, Timeouts::default(), &[])), source.clone());
+        (Arc::new(bucket(server, NO_RESENDS, &[])), source.clone());
     let others: Arc<RemoteSegments> = Arc::new(move |names| source.lend(names));
     Store::of(
         backend.clone(),
@@ -124,7 +129,7 @@ fn backup(server: &MockServer, source: &Store) -> Store {
 #[test]
 fn a_conflict_is_not_taken_for_an_existing_object() {
     let (state, server) = s3();
-    let bucket = bucket(&server, Timeouts::default(), &[]);
+    let bucket = bucket(&server, NO_RESENDS, &[]);
     state.lock().unwrap().conflicts = 2;
     assert!(bucket.create("piece", "first".into()).unwrap());
     state.lock().unwrap().conflicts = 1;
@@ -184,19 +189,79 @@ fn an_outage_costs_one_deadline_however_many_segments_are_read() {
 }
 
 #[test]
+fn every_kind_of_request_is_resent_when_it_stalls() {
+    let (state, seen) = (Mutex::new(S3::default()), Mutex::new(BTreeSet::new()));
+    let server = MockServer::start(move |request| {
+        let is_probe = request.headers.contains("range: ");
+        let is_first = seen.lock().unwrap().insert((request.method.clone(), request.path.clone(), is_probe));
+        match state.lock().unwrap().reply(request) {
+            Reply::Status(200, body)
+                if is_first && request.method == "GET" && request.path.contains("/seg/") =>
+            {
+                Reply::Slow(body, Duration::from_secs(60))
+            }
+            _ if is_first => Reply::Silence,
+            reply => reply,
+        }
+    });
+    let (bucket, stored) = (bucket(&server, QUICK_RESENDS, &[]), Bytes::from_static(b"segment"));
+    let (hash, mut sink) = (Hash::of(&stored), bucket.sink());
+    sink.put(hash, &stored).and_then(|()| sink.flush()).unwrap();
+    assert_eq!(bucket.have(&[hash]).unwrap(), [true]);
+    assert_eq!(bucket.read(&[hash]).remove(0).unwrap(), stored);
+    bucket.replace_text("files/listing", "text").unwrap();
+    assert_eq!(bucket.create_or_get("files/entry", &stored).unwrap(), stored);
+    bucket.remove(vec!["files/listing".to_owned()]).unwrap();
+    assert_eq!(bucket.names("files").unwrap(), ["entry"]);
+}
+
+#[test]
+fn a_slow_response_counts_although_its_request_was_resent() {
+    let (send, resent) = std::sync::mpsc::channel();
+    let first = Mutex::new(Some(resent));
+    let server = MockServer::start(move |_| {
+        let resent = first.lock().unwrap().take();
+        let Some(resent) = resent else {
+            let _ = send.send(());
+            return Reply::Silence;
+        };
+        resent.recv().unwrap();
+        Reply::Status(200, "late".into())
+    });
+    let timeouts = Timeouts { stall: Duration::from_secs(2), ..NO_RESENDS };
+    assert_eq!(bucket(&server, timeouts, &[]).text("file").unwrap().unwrap(), "late");
+}
+
+#[tokio::test]
+async fn only_a_resent_request_needs_a_new_connection() {
+    let attempt = || async { if is_resent() { Response::Ok(()) } else { std::future::pending().await } };
+    Retry::new(Request::Get, QUICK_RESENDS).run(attempt).await.unwrap();
+    assert!(!is_resent() && Timeouts::default().stall < Duration::from_secs(2));
+}
+
+#[test]
+fn a_listing_passes_its_offset_to_the_bucket() {
+    let (_, server) = s3();
+    bucket(&server, NO_RESENDS, &[]).names_after("logs/shop", "entries/7").unwrap();
+    let query = server.take_requests().remove(0).query;
+    let mut pairs = url::form_urlencoded::parse(query.as_bytes());
+    assert!(pairs.any(|(name, value)| name == "start-after" && value == "logs/shop/entries/7"), "{query}");
+}
+
+#[test]
 fn an_overloaded_bucket_is_retried_until_it_recovers() {
     let failures = Mutex::new(0..6);
     let server = MockServer::start(move |_| match failures.lock().unwrap().next() {
         Some(_) => error(503, "SlowDown"),
         None => Reply::Status(200, "there".into()),
     });
-    assert_eq!(bucket(&server, Timeouts::default(), &[]).text("file").unwrap().unwrap(), "there");
+    assert_eq!(bucket(&server, NO_RESENDS, &[]).text("file").unwrap().unwrap(), "there");
 }
 
 #[test]
 fn expired_credentials_are_retried_only_briefly() {
     let server = MockServer::start(|_| error(400, "ExpiredToken"));
-    let error = bucket(&server, Timeouts::default(), &[]).text("format").unwrap_err();
+    let error = bucket(&server, NO_RESENDS, &[]).text("format").unwrap_err();
     assert!(error.message().ends_with("(gave up after 2s)"), "{error}");
     assert_eq!(error.hint_text(), Some("renew the credentials"));
 }
@@ -209,7 +274,7 @@ fn a_permanent_failure_is_not_retried_and_its_hint_names_the_cause() {
         (403, "InvalidAccessKeyId", "credentials"),
     ] {
         let server = MockServer::start(move |_| error(status, code));
-        let bucket = bucket(&server, Timeouts::default(), &[]);
+        let bucket = bucket(&server, NO_RESENDS, &[]);
         for error in [bucket.text("format").unwrap_err(), bucket.names("roots").unwrap_err()] {
             assert!(error.hint_text().unwrap().contains(hint), "{error:?}");
         }
@@ -220,7 +285,7 @@ fn a_permanent_failure_is_not_retried_and_its_hint_names_the_cause() {
 #[test]
 fn client_options_in_the_environment_are_used() {
     let (_, server) = s3();
-    bucket(&server, Timeouts::default(), &[("AWS_USER_AGENT", "tester"), ("AWS_SESSION_TOKEN", "")])
+    bucket(&server, NO_RESENDS, &[("AWS_USER_AGENT", "tester"), ("AWS_SESSION_TOKEN", "")])
         .text("a")
         .unwrap();
     let headers = server.take_requests().remove(0).headers;
