@@ -86,7 +86,7 @@ impl Sum {
     }
 
     /// What `text` makes of the sum.
-    pub(crate) fn total_after(&self, text: &[u8]) -> Result<i64, Error> {
+    fn total_after(&self, text: &[u8]) -> Result<i64, Error> {
         let text = String::from_utf8_lossy(text).into_owned();
         let words: Vec<&str> = text.split(' ').collect();
         let number = |word: &str| {

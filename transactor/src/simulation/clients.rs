@@ -9,17 +9,18 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
-use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
+use annals_wire::{is_undecided, v1};
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
+use super::engine::{EngineKind, Tested, Value};
 use super::history::{Following, History};
+use super::model::{Operation, PEOPLE};
 use super::net::{CLIENTS, Id, Net};
-use crate::encoding::Reader;
 use crate::engine::{Engine, Request};
 use crate::raft::number_of;
-use crate::replica::ring;
+use crate::replica::ring::{self, RingFrame};
 
 /// The databases of a run. In every fourth there are many, so that their index jobs run in batches.
 pub(super) fn databases(seed: u64) -> Vec<Incarnation> {
@@ -36,12 +37,18 @@ const CHANGE_TIMEOUT: Duration = Duration::from_millis(1000);
 const PAUSE_MS: u64 = 12;
 /// One in this many operations changes the access rules.
 const REVOKE_EVERY: u128 = 20;
+/// With the real engine, one in this many operations is an excision.
+const EXCISE_EVERY: u128 = 23;
+/// The id of the first transaction that sets up a database. Those of other operations count from 1.
+const FIRST_SETUP_ID: u128 = 1 << 64;
 
 /// What all clients share.
 #[derive(Clone)]
 pub(super) struct Clients {
     pub(super) net: Net,
     pub(super) history: History,
+    /// The engine with which subscribers apply the feed.
+    pub(super) engine: Arc<Tested>,
     pub(super) databases: Vec<Incarnation>,
     /// Who can be asked.
     pub(super) members: Vec<Id>,
@@ -58,7 +65,7 @@ impl Clients {
     /// Starts them all, on the runtime of the clients' process.
     pub(super) fn start(&self, rng: &mut fastrand::Rng) {
         for (number, db) in self.databases.iter().copied().enumerate() {
-            tokio::spawn(self.clone().create(db, rng.fork()));
+            tokio::spawn(self.clone().set_up(db, rng.fork()));
             tokio::spawn(self.clone().follow(number, db, rng.fork()));
         }
         tokio::spawn(self.clone().work(rng.fork()));
@@ -68,10 +75,17 @@ impl Clients {
         }
     }
 
-    async fn create(self, db: Incarnation, mut rng: fastrand::Rng) {
+    async fn set_up(self, db: Incarnation, mut rng: fastrand::Rng) {
+        self.create(db, &mut rng).await;
+        for (id, operation) in (FIRST_SETUP_ID..).zip(self.history.kind.setup()) {
+            self.write(db, id, *operation, &mut rng).await;
+        }
+    }
+
+    async fn create(&self, db: Incarnation, rng: &mut fastrand::Rng) {
         let done = |created: Result<(), Error>| created.is_ok();
         loop {
-            let call = self.net.call(CLIENTS, self.any(&mut rng), move |node| async move {
+            let call = self.net.call(CLIENTS, self.any(rng), move |node| async move {
                 node.group.create(&format!("db-{}", db.0), Options::default(), db).await.map(drop)
             });
             if timeout(ANSWER_TIMEOUT, call).await.is_ok_and(|answer| answer.is_some_and(done)) {
@@ -94,27 +108,42 @@ impl Clients {
             self.under_way.fetch_add(1, Ordering::Relaxed);
             let (this, mut rng) = (self.clone(), rng.fork());
             tokio::spawn(async move {
-                let db = this.databases[rng.usize(..this.databases.len())];
-                match rng.u32(..10) {
-                    _ if id % REVOKE_EVERY == 0 => this.revoke(id, &mut rng).await,
-                    0..6 => this.write(db, id, format!("add {}", rng.u32(1..100)), &mut rng).await,
-                    6..8 => this.swap(db, id, &mut rng).await,
-                    _ => drop(this.read(db, &mut rng).await),
-                }
+                this.operate(id, &mut rng).await;
                 this.under_way.fetch_sub(1, Ordering::Relaxed);
             });
         }
     }
 
-    /// Sets the sum that it has just read to another; somebody else may have been quicker.
-    async fn swap(&self, db: Incarnation, id: u128, rng: &mut fastrand::Rng) {
-        let Some((_, sum)) = self.read(db, rng).await else { return };
-        self.write(db, id, format!("cas {sum} {}", rng.u32(1..1000)), rng).await;
+    async fn operate(&self, id: u128, rng: &mut fastrand::Rng) {
+        let (db, kind) = (self.databases[rng.usize(..self.databases.len())], self.history.kind);
+        let is_set_up = self.history.floor(db) >= kind.setup().len() as u64;
+        match rng.u32(..10) {
+            _ if id.is_multiple_of(REVOKE_EVERY) => self.revoke(id, rng).await,
+            _ if !is_set_up => drop(self.read(db, rng).await),
+            _ if kind == EngineKind::Real && id.is_multiple_of(EXCISE_EVERY) => {
+                self.excise(db, id, rng).await
+            }
+            0..6 => self.write(db, id, Operation::Add(rng.u32(1..100).into()), rng).await,
+            6..8 => self.swap(db, id, rng).await,
+            _ => drop(self.read(db, rng).await),
+        }
     }
 
-    async fn write(&self, db: Incarnation, id: u128, text: String, rng: &mut fastrand::Rng) {
-        let place = self.history.sends(db, id, &text);
-        let request = Request::new(id, Bytes::from(text));
+    /// Excises the notes of a person, and reads at once, before an index job has removed them.
+    async fn excise(&self, db: Incarnation, id: u128, rng: &mut fastrand::Rng) {
+        self.write(db, id, Operation::Excise { person: rng.u128(..PEOPLE) }, rng).await;
+        self.read(db, rng).await;
+    }
+
+    /// Sets the sum that it has just read to another; somebody else may have been quicker.
+    async fn swap(&self, db: Incarnation, id: u128, rng: &mut fastrand::Rng) {
+        let Some(from) = self.read(db, rng).await else { return };
+        self.write(db, id, Operation::Swap { from, to: rng.u32(1..1000).into() }, rng).await;
+    }
+
+    async fn write(&self, db: Incarnation, id: u128, operation: Operation, rng: &mut fastrand::Rng) {
+        let place = self.history.sends(db, id, operation);
+        let request = Request::new(id, Bytes::from(self.history.kind.tx_data(id, operation)));
         loop {
             self.history.tries(place);
             let request = request.clone();
@@ -124,8 +153,11 @@ impl Clients {
             match timeout(ANSWER_TIMEOUT, call).await {
                 Ok(Some(Ok(t))) => return self.history.committed(place, t),
                 Ok(Some(Err(error))) if error.code() == Code::CasFailed => {
-                    let sum = error.detail("sum").unwrap().parse().unwrap();
-                    return self.history.refused(place, sum);
+                    return self.history.refused(place, self.history.kind.sum_in(&error));
+                }
+                // A member that is behind may not have the database yet.
+                Ok(Some(Err(error))) if !is_undecided(&error) && error.code() != Code::DbNotFound => {
+                    return self.history.contradicts(format!("{operation:?} was rejected: {error}"));
                 }
                 _ => sleep(Duration::from_millis(rng.u64(1..20))).await,
             }
@@ -150,17 +182,20 @@ impl Clients {
         }
     }
 
-    async fn read(&self, db: Incarnation, rng: &mut fastrand::Rng) -> Option<(u64, i64)> {
+    /// Reads a database at the default level, which is linearizable. Returns its sum.
+    async fn read(&self, db: Incarnation, rng: &mut fastrand::Rng) -> Option<i64> {
         let floor = self.history.floor(db);
         let call = self.net.call(CLIENTS, self.any(rng), move |node| async move { node.read(db).await });
         let seen = timeout(ANSWER_TIMEOUT, call).await.ok()??.ok()?;
+        let sum = seen.sum;
         self.history.read(db, floor, seen);
-        Some(seen)
+        Some(sum)
     }
 
-    /// Follows the feed of one database, at one member after another.
+    /// Follows the feed of one database, at one member after another, and applies it to a value of its own.
     async fn follow(self, number: usize, db: Incarnation, mut rng: fastrand::Rng) {
-        let mut at = Following { db, t: 0, lineage: Default::default(), sum: 0 };
+        let mut at = Following { db, t: 0, lineage: Default::default() };
+        let mut value = self.engine.empty(db, Options::default());
         self.history.book().readers.push(at.clone());
         let mut member = self.any(&mut rng);
         loop {
@@ -169,35 +204,40 @@ impl Clients {
                 let slot = node.group.committed().get(db)?;
                 let tip = slot.tip();
                 let read = slot.ring().read(t, lineage, (tip.t, tip.lineage), 500);
-                let engine = &node.group.parts().engine;
-                let root =
-                    tip.root.and_then(|root| Some((root, engine.open(db, Options::default(), &root).ok()?)));
-                Some((read, root))
+                Some((read, tip.root))
             });
-            match timeout(ANSWER_TIMEOUT, call).await {
-                // From one that is no member any more, nothing would ever come.
-                Ok(Some(Some((ring::Read::Frames(frames), _)))) if frames.is_empty() => {
-                    member = self.any(&mut rng)
+            let advanced = match timeout(ANSWER_TIMEOUT, call).await {
+                Ok(Some(Some((ring::Read::Frames(frames), _)))) if !frames.is_empty() => {
+                    Some(self.apply(&mut at, value.clone(), &frames))
                 }
-                Ok(Some(Some((ring::Read::Frames(frames), _)))) => {
-                    for frame in &frames {
-                        assert_eq!(
-                            (frame.t, frame.prev_lineage),
-                            (at.t + 1, at.lineage),
-                            "the feed has a hole"
-                        );
-                        (at.t, at.lineage, at.sum) = (frame.t, frame.lineage, sum_after(&frame.body));
-                    }
+                Ok(Some(Some((ring::Read::Behind, Some(root))))) => {
+                    (at.t, at.lineage) = (root.covers_t, root.lineage);
+                    Some(self.engine.open(db, Options::default(), &root))
                 }
-                Ok(Some(Some((ring::Read::Behind, Some((root, value)))))) => {
-                    (at.t, at.lineage, at.sum) = (root.covers_t, root.lineage, value.total);
+                // The member may lag, be gone, or have been removed: another knows more.
+                _ => None,
+            };
+            match advanced {
+                Some(Ok(next)) => {
+                    self.history.observes("a subscriber".to_owned(), db, at.t, next.contents());
+                    value = next;
                 }
-                // Ahead of a member that lags, or at one that is gone: another knows more.
-                _ => member = self.any(&mut rng),
+                Some(Err(error)) => {
+                    self.history.contradicts(format!("a subscriber failed at t {t}: {error}"))
+                }
+                None => member = self.any(&mut rng),
             }
             self.history.book().readers[number] = at.clone();
             sleep(Duration::from_millis(rng.u64(1..30))).await;
         }
+    }
+
+    fn apply(&self, at: &mut Following, value: Value, frames: &[RingFrame]) -> Result<Value, Error> {
+        frames.iter().try_fold(value, |value, frame| {
+            assert_eq!((frame.t, frame.prev_lineage), (at.t + 1, at.lineage), "the feed has a hole");
+            (at.t, at.lineage) = (frame.t, frame.lineage);
+            self.engine.apply(&value, &frame.body)
+        })
     }
 
     /// Lets each spare in, and waits until it has its place, however often leadership is lost over it.
@@ -222,9 +262,4 @@ impl Clients {
     fn any(&self, rng: &mut fastrand::Rng) -> Id {
         self.members[rng.usize(..self.members.len())]
     }
-}
-
-/// The sum at the end of the body of a transaction of sums.
-fn sum_after(body: &Bytes) -> i64 {
-    Reader::new(body.slice(body.len() - 8..)).i64().unwrap()
 }

@@ -7,13 +7,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use annals_db::Incarnation;
 use bytes::Bytes;
 
+use super::engine::EngineKind;
+use super::model::{Contents, Operation};
 use super::net::Id;
-use crate::encoding::Reader;
+use super::workload::Record;
 use crate::machine::{Command, CommandResult, Lineage, LogPosition, RootRef, Rules, SectionResult, State};
 
 /// The book of one run. Clones are one.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct History {
+    /// Determines how transactions are encoded.
+    pub(super) kind: EngineKind,
     inner: Arc<Mutex<Book>>,
 }
 
@@ -24,6 +28,7 @@ pub(super) struct Book {
     pub(super) clock: u64,
     pub(super) writes: Vec<Write>,
     pub(super) reads: Vec<Read>,
+    pub(super) observations: Vec<Observation>,
     /// What each index of the log was when first applied, and what it answered.
     pub(super) log: BTreeMap<u64, (Bytes, CommandResult)>,
     /// What is committed, by database and t.
@@ -40,6 +45,8 @@ pub(super) struct Book {
     pub(super) rules: BTreeMap<Id, Arc<Rules>>,
     /// Who belongs to the group in the end.
     pub(super) members: BTreeSet<Id>,
+    /// Where members still have excised data in the end.
+    pub(super) unerased: Vec<String>,
     /// What was done to the world, for people.
     pub(super) story: Vec<String>,
     /// Contradictions, noted when they were seen.
@@ -53,7 +60,7 @@ pub(super) struct Book {
 pub(super) struct Write {
     pub(super) db: Incarnation,
     pub(super) id: u128,
-    pub(super) text: String,
+    pub(super) operation: Operation,
     pub(super) attempts: u32,
     /// What was known to be committed before the first attempt.
     pub(super) floor: u64,
@@ -79,8 +86,18 @@ pub(super) struct Read {
     pub(super) db: Incarnation,
     /// What was known to be committed before the call.
     pub(super) floor: u64,
+    pub(super) contents: Contents,
+}
+
+/// The contents of a database value that a member, a subscriber or an index has.
+#[derive(Debug)]
+pub(super) struct Observation {
+    /// For people.
+    pub(super) holder: String,
+    pub(super) db: Incarnation,
+    /// The t that the holder claims to be at.
     pub(super) t: u64,
-    pub(super) sum: i64,
+    pub(super) contents: Contents,
 }
 
 /// A committed transaction.
@@ -89,8 +106,11 @@ pub(super) struct Committed {
     pub(super) lineage: Lineage,
     pub(super) id: u128,
     pub(super) instant: i64,
-    pub(super) text: String,
-    pub(super) sum: i64,
+    pub(super) operation: Operation,
+    /// The sum that its body sets, if any.
+    pub(super) recorded_sum: Option<i64>,
+    /// The contents of the model after it.
+    pub(super) after: Contents,
     /// When the first member applied it.
     pub(super) at: u64,
 }
@@ -101,20 +121,23 @@ pub(super) struct Following {
     pub(super) db: Incarnation,
     pub(super) t: u64,
     pub(super) lineage: Lineage,
-    pub(super) sum: i64,
 }
 
 impl History {
+    pub(super) fn new(kind: EngineKind) -> Self {
+        Self { kind, inner: Arc::default() }
+    }
+
     pub(super) fn book(&self) -> MutexGuard<'_, Book> {
         self.inner.lock().unwrap()
     }
 
     /// A client begins to send a transaction. Answers its place in the book.
-    pub(super) fn sends(&self, db: Incarnation, id: u128, text: &str) -> usize {
+    pub(super) fn sends(&self, db: Incarnation, id: u128, operation: Operation) -> usize {
         let mut book = self.book();
         let floor = book.known(db);
         book.clock += 1;
-        book.writes.push(Write { db, id, text: text.to_owned(), attempts: 0, floor, answer: None });
+        book.writes.push(Write { db, id, operation, attempts: 0, floor, answer: None });
         book.writes.len() - 1
     }
 
@@ -141,10 +164,18 @@ impl History {
         self.book().known(db)
     }
 
-    pub(super) fn read(&self, db: Incarnation, floor: u64, (t, sum): (u64, i64)) {
+    pub(super) fn read(&self, db: Incarnation, floor: u64, contents: Contents) {
         let mut book = self.book();
-        book.reads.push(Read { db, floor, t, sum });
-        book.knows(db, t);
+        book.knows(db, contents.t);
+        book.reads.push(Read { db, floor, contents });
+    }
+
+    pub(super) fn observes(&self, holder: String, db: Incarnation, t: u64, contents: Contents) {
+        self.book().observations.push(Observation { holder, db, t, contents });
+    }
+
+    pub(super) fn contradicts(&self, text: String) {
+        self.book().contradictions.push(text);
     }
 
     /// A member applied an entry.
@@ -171,7 +202,7 @@ impl History {
             let mut lineage = section.prev_lineage;
             for (t, tx) in (section.first_t..).zip(&section.txs) {
                 lineage = lineage.next(&tx.body);
-                book.commits(member, section.incarnation, t, transaction(&tx.body, lineage, book.clock));
+                book.commits(member, section.incarnation, (t, lineage), &self.kind.decode(&tx.body));
             }
         }
     }
@@ -208,16 +239,48 @@ impl Book {
         *known = t.max(*known);
     }
 
-    fn commits(&mut self, member: Id, db: Incarnation, t: u64, committed: Committed) {
+    fn commits(&mut self, member: Id, db: Incarnation, (t, lineage): (u64, Lineage), record: &Record) {
         let before = self.applied.insert((member, db), t).unwrap_or_default();
         if before + 1 != t {
             self.contradictions.push(format!("member {member} applied t {t} after {before}"));
         }
-        let lineage = committed.lineage;
-        let first = self.logs.entry(db).or_default().entry(t).or_insert(committed);
-        if first.lineage != lineage {
-            self.contradictions.push(format!("member {member} has another t {t} than others"));
+        match self.committed(db, t) {
+            Some(first) if first.lineage == lineage => {}
+            Some(_) => self.contradictions.push(format!("member {member} has another t {t} than others")),
+            None => {
+                let Record { id, instant, sum: recorded_sum } = *record;
+                let write = self.writes.iter().rfind(|write| (write.db, write.id) == (db, id));
+                let operation = write.expect("only clients send transactions").operation;
+                let after = self.model(db, t - 1).unwrap_or_default().after(id, operation);
+                let committed =
+                    Committed { lineage, id, instant, operation, recorded_sum, after, at: self.clock };
+                self.logs.entry(db).or_default().insert(t, committed);
+            }
         }
+    }
+
+    fn committed(&self, db: Incarnation, t: u64) -> Option<&Committed> {
+        self.logs.get(&db)?.get(&t)
+    }
+
+    /// The contents of the model at `t`, if that is committed.
+    fn model(&self, db: Incarnation, t: u64) -> Option<Contents> {
+        if t == 0 { Some(Contents::default()) } else { Some(self.committed(db, t)?.after.clone()) }
+    }
+
+    /// Compares `contents` with those of the model at `t`.
+    pub(super) fn compare(&self, db: Incarnation, t: u64, contents: &Contents) -> Result<(), String> {
+        match self.model(db, t) {
+            Some(expected) if expected == *contents => Ok(()),
+            Some(expected) => Err(format!("{contents:?} in database {} instead of {expected:?}", db.0)),
+            None => Err(format!("t {t} of database {}, which is not committed", db.0)),
+        }
+    }
+
+    /// The t of each excision in a database, in order.
+    pub(super) fn excisions(&self, db: Incarnation) -> impl Iterator<Item = u64> {
+        let log = self.logs.get(&db).into_iter().flatten();
+        log.filter(|(_, committed)| matches!(committed.operation, Operation::Excise { .. })).map(|(t, _)| *t)
     }
 
     /// The roots that became the newest: the index at which each did, its build, and itself.
@@ -235,18 +298,7 @@ impl Book {
         let mut hasher = blake3::Hasher::new();
         let told =
             (&self.writes, &self.reads, &self.logs, &self.readers, &self.revoked, &self.story, self.clock);
-        hasher.update(format!("{told:?}").as_bytes());
+        hasher.update(format!("{told:?} {:?}", self.roots()).as_bytes());
         hasher.finalize().to_hex().to_string()
     }
-}
-
-/// Reads the body of a transaction of sums.
-fn transaction(body: &Bytes, lineage: Lineage, at: u64) -> Committed {
-    let mut reader = Reader::new(body.clone());
-    let _t = reader.u64().unwrap();
-    let instant = reader.i64().unwrap();
-    let id = u128::from_be_bytes(reader.array().unwrap());
-    let _hash = reader.u64().unwrap();
-    let text = reader.text().unwrap();
-    Committed { lineage, id, instant, text, sum: reader.i64().unwrap(), at }
 }

@@ -15,10 +15,12 @@ use tokio::time::{Instant, sleep};
 
 use super::calls::Calls;
 use super::disk::Disk;
+use super::engine::{Storage, Tested};
 use super::history::History;
 use super::links::Links;
+use super::model::Contents;
 use super::net::{Id, Net};
-use super::planted::{Planted, Tested, made_to_fit};
+use super::planted::{Planted, made_to_fit};
 use crate::config::{IndexConfig, MemoryBudget};
 use crate::engine::Request;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
@@ -66,7 +68,8 @@ pub(super) struct Seat {
     pub(super) id: Id,
     pub(super) disk: Disk,
     pub(super) snapshot: Arc<Mutex<Option<Snapshot>>>,
-    pub(super) engine: Tested,
+    pub(super) storage: Storage,
+    pub(super) planted: Option<Planted>,
     pub(super) net: Net,
     pub(super) history: History,
 }
@@ -83,9 +86,8 @@ pub(super) struct Node {
 impl Node {
     /// Starts a member from what it left behind.
     pub(super) async fn start(seat: Seat) -> Result<Self, Error> {
-        let Seat { id, disk, snapshot, engine, net, history } = seat;
-        let planted = engine.planted;
-        let engine = Arc::new(engine);
+        let Seat { id, disk, snapshot, storage, planted, net, history } = seat;
+        let engine = Arc::new(storage.open(planted));
         let committed = Arc::new(Committed::within(budget()));
         let replica = Replica::new(Arc::clone(&engine), Arc::clone(&committed));
         let machine = Observed { id, replica: replica.clone(), history: history.clone(), planted };
@@ -175,15 +177,17 @@ impl Node {
         self.group.update_access(changes, &[]).await.map(drop)
     }
 
-    /// The newest state that includes everything acknowledged before the call: its t and its sum.
-    pub(super) async fn read(&self, db: Incarnation) -> Result<(u64, i64), Error> {
-        if self.planted != Some(Planted::LocalRead) {
-            self.confirm().await?;
+    /// Reads a value that includes everything acknowledged before the call.
+    pub(super) async fn read(&self, db: Incarnation) -> Result<Contents, Error> {
+        match self.planted {
+            Some(Planted::LocalRead) => {}
+            Some(Planted::UnconfirmedLeader) if self.raft.leadership().borrow().is_some() => {}
+            _ => self.confirm().await?,
         }
         let slot = self.group.committed().get(db).ok_or_else(|| Error::new(Code::DbNotFound, "not here"))?;
+        slot.readable()?;
         // After a snapshot the value is that of its root, which may be ahead of what is applied.
-        let value = slot.tip().value;
-        Ok((value.t, value.total))
+        Ok(slot.tip().value.contents())
     }
 
     /// As the leader, takes `spare` in. That it gets the place of the member with its number is left to whoever leads. True
@@ -215,6 +219,9 @@ impl Node {
         let silent = || Error::new(Code::Unreachable, "the leader does not answer");
         let answer = tokio::time::timeout(CALL_TIME, ask).await.map_err(|_| silent())?;
         let position = answer.ok_or_else(silent)??;
+        if self.planted == Some(Planted::UnappliedReadIndex) {
+            return Ok(());
+        }
         self.raft.wait_applied(position.index, CALL_TIME).await
     }
 }

@@ -1,17 +1,8 @@
 //! Deliberate bugs that the invariants must detect. Each disables one mechanism that correctness depends on.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use bytes::Bytes;
 
-use annals_db::{Incarnation, Options};
-use annals_edn::Error;
-use annals_wire::v1;
-use bytes::{BufMut, Bytes, BytesMut};
-
-use crate::engine::Receipt;
-use crate::engine::testing::{Sum, Sums};
-use crate::engine::{Author, CommittedRequest, Decision, Engine, Evaluation, IndexJob, SegmentStore};
-use crate::machine::{Command, RootRef, State};
+use crate::machine::{Command, State};
 
 /// What is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,99 +19,20 @@ pub(super) enum Planted {
     ForgottenVote,
     /// A linearizable read asks nobody.
     LocalRead,
+    /// A member that considers itself the leader answers a linearizable read without a majority.
+    UnconfirmedLeader,
+    /// A linearizable read does not wait until its member has applied the read index.
+    UnappliedReadIndex,
     /// Instants are what the clock says.
     RawClock,
-}
-
-impl Planted {
-    pub(super) const ALL: [Planted; 7] = [
-        Planted::NoChain,
-        Planted::NoDedupe,
-        Planted::EarlyAnswer,
-        Planted::EarlySync,
-        Planted::ForgottenVote,
-        Planted::LocalRead,
-        Planted::RawClock,
-    ];
-}
-
-/// The engine of the simulated members: sums, as sound as `planted` leaves them.
-#[derive(Clone)]
-pub(super) struct Tested {
-    pub(super) sums: Sums,
-    pub(super) planted: Option<Planted>,
-    /// What was evaluated here, whatever became of it.
-    pub(super) evaluated: Arc<Mutex<BTreeMap<u128, u64>>>,
-}
-
-impl Tested {
-    pub(super) fn new(sums: Sums, planted: Option<Planted>) -> Self {
-        Self { sums, planted, evaluated: Arc::default() }
-    }
-}
-
-impl SegmentStore for Tested {}
-
-impl Engine for Tested {
-    type Value = Sum;
-
-    fn empty(&self, incarnation: Incarnation, options: Options) -> Sum {
-        self.sums.empty(incarnation, options)
-    }
-
-    fn open(&self, incarnation: Incarnation, options: Options, root: &RootRef) -> Result<Sum, Error> {
-        self.sums.open(incarnation, options, root)
-    }
-
-    fn apply(&self, value: &Sum, body: &Bytes) -> Result<Sum, Error> {
-        if self.planted != Some(Planted::NoChain) {
-            return self.sums.apply(value, body);
-        }
-        let mut renumbered = BytesMut::with_capacity(body.len());
-        renumbered.put_u64_le(value.t + 1);
-        renumbered.put_slice(&body[8..]);
-        self.sums.apply(value, &renumbered.freeze())
-    }
-
-    fn evaluate(&self, value: &Sum, evaluation: &Evaluation<'_>) -> Result<Decision<Sum>, Error> {
-        let mut value = value.clone();
-        if self.planted == Some(Planted::RawClock) {
-            value.instant = 0;
-        }
-        let decision = self.sums.evaluate(&value, evaluation)?;
-        self.evaluated.lock().unwrap().insert(evaluation.request.tx_id, decision.t);
-        Ok(decision)
-    }
-
-    fn find(&self, value: &Sum, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
-        if self.planted == Some(Planted::NoDedupe) { Ok(None) } else { self.sums.find(value, tx_id) }
-    }
-
-    fn indexes(&self) -> bool {
-        self.sums.indexes()
-    }
-
-    fn blocks(&self) -> bool {
-        self.sums.blocks()
-    }
-
-    fn build(&self, value: &Sum, job: &IndexJob) -> Result<RootRef, Error> {
-        self.sums.build(value, job)
-    }
-
-    fn rebase(&self, value: &Sum, root: &RootRef, name: &str) -> Result<Sum, Error> {
-        self.sums.rebase(value, root, name)
-    }
-
-    fn report(
-        &self,
-        value: &Sum,
-        receipt: &Receipt,
-        author: &Author,
-        datoms: bool,
-    ) -> Result<v1::TransactionReport, Error> {
-        self.sums.report(value, receipt, author, datoms)
-    }
+    /// An excision is acknowledged, but has no effect.
+    IgnoredExcision,
+    /// An excision starts no index job.
+    UnindexedExcision,
+    /// Feed buffers keep the transactions that have excised data.
+    RetainedFrames,
+    /// An index job returns the previous index.
+    StaleIndex,
 }
 
 /// `command` as a machine takes it that checks neither epoch nor lineage: written anew to fit `state`.

@@ -12,15 +12,15 @@ use annals_edn::Error;
 
 use super::clients::{Clients, databases};
 use super::disk::Disk;
+use super::engine::{EngineKind, Storage};
 use super::faults::Faults;
 use super::history::History;
 use super::invariants;
 use super::net::{CLIENTS, Id, Net};
 use super::node::{Node, Seat};
-use super::planted::{Planted, Tested};
+use super::planted::Planted;
 use super::process::Process;
 use crate::clock::MOCK_NOW_MS;
-use crate::engine::testing::Sums;
 use crate::machine::Rules;
 use crate::raft::{Member, RaftHandle};
 
@@ -51,6 +51,10 @@ pub(super) struct Outcome {
     pub(super) roots: usize,
     /// Indexes that followers wrote.
     pub(super) built_by_followers: usize,
+    /// Excisions committed.
+    pub(super) excisions: usize,
+    /// Linearizable reads that succeeded.
+    pub(super) reads: usize,
     /// What was done to the world.
     pub(super) story: String,
 }
@@ -73,7 +77,8 @@ pub(super) struct World {
     pub(super) net: Net,
     pub(super) places: BTreeMap<Id, Place>,
     pub(super) history: History,
-    databases: Vec<Incarnation>,
+    pub(super) storage: Storage,
+    pub(super) databases: Vec<Incarnation>,
     clients: Process,
     closing: Arc<AtomicBool>,
     under_way: Arc<AtomicUsize>,
@@ -81,10 +86,10 @@ pub(super) struct World {
 }
 
 /// Runs the world of `seed` to its end.
-pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
+pub(super) fn run(seed: u64, kind: EngineKind, planted: Option<Planted>) -> Outcome {
     fastrand::seed(seed);
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut world = World::with_spares(&mut rng, databases(seed), planted, SPARES);
+    let mut world = World::with_spares(&mut rng, databases(seed), kind, planted, SPARES);
     world.run_until(CALM_MS);
     let mut faults = Faults::new(rng.fork());
     while world.now_ms < CALM_MS + TROUBLE_MS {
@@ -97,7 +102,8 @@ pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
 /// Starts a world without spare members, and runs it until its group is established.
 pub(super) fn established(seed: u64) -> World {
     fastrand::seed(seed);
-    let mut world = World::with_spares(&mut fastrand::Rng::with_seed(seed), databases(seed), None, 0);
+    let mut world =
+        World::with_spares(&mut fastrand::Rng::with_seed(seed), databases(seed), EngineKind::Toy, None, 0);
     world.run_until(2 * CALM_MS);
     world
 }
@@ -115,10 +121,14 @@ pub(super) fn conclude(mut world: World, mut faults: Faults) -> Outcome {
     let state = (world.now_ms >= limit).then(|| world.state());
     let members = world.members();
     let rules = world.rules();
+    let unerased = world.unerased();
+    world.observe_members();
+    world.observe_indexes();
     let history = world.end();
     let mut book = history.book();
     book.members = members;
     book.rules = rules;
+    book.unerased = unerased;
     let mut broken = invariants::broken(&book);
     broken.extend(state.map(|state| format!("the group does not come to rest after healing: {state}")));
     let committed = book.logs.values().map(BTreeMap::len).sum();
@@ -129,6 +139,8 @@ pub(super) fn conclude(mut world: World, mut faults: Faults) -> Outcome {
         committed,
         roots,
         built_by_followers: book.built_by_followers,
+        excisions: book.logs.keys().map(|db| book.excisions(*db).count()).sum(),
+        reads: book.reads.len(),
         story: book.story.join("\n"),
     }
 }
@@ -137,17 +149,17 @@ impl World {
     fn with_spares(
         rng: &mut fastrand::Rng,
         databases: Vec<Incarnation>,
+        kind: EngineKind,
         planted: Option<Planted>,
         max_spares: u64,
     ) -> Self {
-        let (net, history) = (Net::new(rng.u64(..)), History::default());
-        let sums = Sums { store: Some(Default::default()), ..Sums::default() };
+        let (net, history) = (Net::new(rng.u64(..)), History::new(kind));
+        let storage = Storage::new(kind);
         let disks = rng.u64(..);
         let place = |id: Id| {
             let disk = Disk::new(disks ^ id, planted);
-            let engine = Tested::new(sums.clone(), planted);
-            let (net, history) = (net.clone(), history.clone());
-            let seat = Seat { id, disk, snapshot: Arc::default(), engine, net, history };
+            let (storage, net, history) = (storage.clone(), net.clone(), history.clone());
+            let seat = Seat { id, disk, snapshot: Arc::default(), storage, planted, net, history };
             let place =
                 Place { seat, process: None, node: Arc::default(), starts: 0, frozen: false, skew_ms: 0 };
             (id, place)
@@ -159,13 +171,24 @@ impl World {
         let places = members.iter().copied().map(place).collect();
         let clients = Process::start();
         let (closing, under_way, retired) = (Arc::default(), Arc::default(), Arc::default());
-        let mut this =
-            Self { now_ms: 0, net, places, history, databases, clients, closing, under_way, retired };
+        let mut this = Self {
+            now_ms: 0,
+            net,
+            places,
+            history,
+            storage,
+            databases,
+            clients,
+            closing,
+            under_way,
+            retired,
+        };
         members.iter().for_each(|id| this.start(*id));
         this.net.up(CLIENTS, 1);
         let group = Clients {
             net: this.net.clone(),
             history: this.history.clone(),
+            engine: Arc::new(this.storage.open(planted)),
             databases: this.databases.clone(),
             members,
             spares,
@@ -294,8 +317,12 @@ impl World {
         MOCK_NOW_MS.set(None);
     }
 
-    /// Every client has its answer, and every member and reader all that is committed.
     fn is_at_rest(&self) -> bool {
+        self.is_caught_up() && self.unerased().is_empty()
+    }
+
+    /// Every client has its answer, and every member and reader all that is committed.
+    fn is_caught_up(&self) -> bool {
         let members = self.members();
         let book = self.history.book();
         let newest =
@@ -304,8 +331,9 @@ impl World {
             && book.readers.iter().all(|reader| reader.t == newest(reader.db))
             && !members.is_empty()
             && members.iter().all(|id| {
-                let has = |db| self.node(*id)?.group.committed().get(db).map(|slot| slot.t());
-                self.databases.iter().all(|db| has(*db) == Some(newest(*db)))
+                let has =
+                    |db| self.node(*id)?.group.committed().get(db).filter(|slot| slot.readable().is_ok());
+                self.databases.iter().all(|db| has(*db).is_some_and(|slot| slot.t() == newest(*db)))
             })
             && self.rules().values().map(|rules| rules.revision()).collect::<BTreeSet<_>>().len() == 1
     }
@@ -323,7 +351,7 @@ impl World {
     }
 
     /// Who belongs to the group, as its leader says.
-    fn members(&self) -> BTreeSet<Id> {
+    pub(super) fn members(&self) -> BTreeSet<Id> {
         let status = |id: &Id| Some(self.node(*id)?.raft.status().borrow().clone());
         let led = self.places.keys().filter_map(|id| status(id).filter(|status| status.leader == Some(*id)));
         led.max_by_key(|status| status.term)

@@ -1,18 +1,17 @@
-//! A linearizable read sees every transaction observed before it, a new transaction is ordered after it, and a
-//! rejection reflects a value that was committed between request and response.
+//! A linearizable read sees every transaction observed before it and has the contents of the model at its t, a new
+//! transaction is ordered after it, and a rejection reflects a value that was committed between request and response.
+//!
+//! The history is thus linearizable: the order of t agrees with real time, and explains every result.
 
 use crate::simulation::history::{Answer, Book};
 
 pub(super) fn check(book: &Book) -> Result<(), String> {
     for read in &book.reads {
-        if read.t < read.floor {
-            return Err(format!("a read saw t {} when t {} was known", read.t, read.floor));
+        let t = read.contents.t;
+        if t < read.floor {
+            return Err(format!("a read saw t {t} when t {} was known", read.floor));
         }
-        let there = book.logs.get(&read.db).and_then(|log| log.get(&read.t));
-        let sum = there.map_or(0, |committed| committed.sum);
-        if sum != read.sum || (there.is_none() && read.t > 0) {
-            return Err(format!("a read saw {} at t {}, where the sum is {sum}", read.sum, read.t));
-        }
+        book.compare(read.db, t, &read.contents).map_err(|difference| format!("a read saw {difference}"))?;
     }
     for write in &book.writes {
         match write.answer {
@@ -23,10 +22,10 @@ pub(super) fn check(book: &Book) -> Result<(), String> {
                 let log = book.logs.get(&write.db);
                 let mut seen = log.into_iter().flat_map(|log| log.range(write.floor..));
                 let first = write.floor == 0 && sum == 0;
-                if !first && !seen.any(|(_, committed)| committed.at < at && committed.sum == sum) {
+                if !first && !seen.any(|(_, committed)| committed.at < at && committed.after.sum == sum) {
                     return Err(format!(
-                        "{} was refused for a sum of {sum}, which was never committed",
-                        write.text
+                        "{:?} was refused for a sum of {sum}, which was never committed",
+                        write.operation
                     ));
                 }
             }
