@@ -99,7 +99,7 @@ step_contract() { # lints the .proto files, and checks that they break no progra
 
 # The long groups.
 step_long-build() { step_build; }
-step_simulation() { # 6,720 seeds of the transactors, 1,260 pairs of partial faults, and 42 seeds of the replicas
+step_simulation() { # 5,040 seeds of the transactors, 1,260 pairs of partial faults, and 42 seeds of the replicas
     ANNALS_SCALE=${ANNALS_SCALE:-210} libtest --lib -- simulation::{no_misfortune,planted_faults} &&
         ANNALS_SCALE=${ANNALS_SCALE:-63} libtest --lib simulation::partial_faults &&
         ANNALS_SCALE=${ANNALS_SCALE:-14} libtest --test replica replicas_converge

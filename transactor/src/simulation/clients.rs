@@ -18,6 +18,7 @@ use super::engine::{EngineKind, Tested, Value};
 use super::history::{Following, History};
 use super::model::{Operation, PEOPLE};
 use super::net::{CLIENTS, Id, Net};
+use super::world::Scenario;
 use crate::engine::{Engine, Request};
 use crate::raft::number_of;
 use crate::replica::ring::{self, RingFrame};
@@ -27,8 +28,12 @@ pub(super) fn databases(seed: u64) -> Vec<Incarnation> {
     (1..=if seed % 4 == 3 { 24 } else { 2 }).map(Incarnation).collect()
 }
 
+pub(super) fn name_of(db: Incarnation) -> String {
+    format!("db-{}", db.0)
+}
+
 /// Longer than a member works on a call.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Operations under way at once.
 const MAX_UNDER_WAY: usize = 24;
 /// For one step of a change of members.
@@ -49,6 +54,7 @@ pub(super) struct Clients {
     pub(super) history: History,
     /// The engine with which subscribers apply the feed.
     pub(super) engine: Arc<Tested>,
+    pub(super) scenario: Scenario,
     pub(super) databases: Vec<Incarnation>,
     /// Who can be asked.
     pub(super) members: Vec<Id>,
@@ -77,7 +83,7 @@ impl Clients {
 
     async fn set_up(self, db: Incarnation, mut rng: fastrand::Rng) {
         self.create(db, &mut rng).await;
-        for (id, operation) in (FIRST_SETUP_ID..).zip(self.history.kind.setup()) {
+        for (id, operation) in (FIRST_SETUP_ID..).zip(self.scenario.kind.setup()) {
             self.write(db, id, *operation, &mut rng).await;
         }
     }
@@ -86,7 +92,7 @@ impl Clients {
         let done = |created: Result<(), Error>| created.is_ok();
         loop {
             let call = self.net.call(CLIENTS, self.any(rng), move |node| async move {
-                node.group.create(&format!("db-{}", db.0), Options::default(), db).await.map(drop)
+                node.group.create(&name_of(db), Options::default(), db).await.map(drop)
             });
             if timeout(ANSWER_TIMEOUT, call).await.is_ok_and(|answer| answer.is_some_and(done)) {
                 return;
@@ -115,7 +121,7 @@ impl Clients {
     }
 
     async fn operate(&self, id: u128, rng: &mut fastrand::Rng) {
-        let (db, kind) = (self.databases[rng.usize(..self.databases.len())], self.history.kind);
+        let (db, kind) = (self.databases[rng.usize(..self.databases.len())], self.scenario.kind);
         let is_set_up = self.history.floor(db) >= kind.setup().len() as u64;
         match rng.u32(..10) {
             _ if id.is_multiple_of(REVOKE_EVERY) => self.revoke(id, rng).await,
@@ -143,7 +149,7 @@ impl Clients {
 
     async fn write(&self, db: Incarnation, id: u128, operation: Operation, rng: &mut fastrand::Rng) {
         let place = self.history.sends(db, id, operation);
-        let request = Request::new(id, Bytes::from(self.history.kind.tx_data(id, operation)));
+        let request = Request::new(id, Bytes::from(self.scenario.kind.tx_data(id, operation)));
         loop {
             self.history.tries(place);
             let request = request.clone();
@@ -153,7 +159,7 @@ impl Clients {
             match timeout(ANSWER_TIMEOUT, call).await {
                 Ok(Some(Ok(t))) => return self.history.committed(place, t),
                 Ok(Some(Err(error))) if error.code() == Code::CasFailed => {
-                    return self.history.refused(place, self.history.kind.sum_in(&error));
+                    return self.history.refused(place, self.scenario.kind.sum_in(&error));
                 }
                 // A member that is behind may not have the database yet.
                 Ok(Some(Err(error))) if !is_undecided(&error) && error.code() != Code::DbNotFound => {
@@ -180,16 +186,6 @@ impl Clients {
             }
             sleep(Duration::from_millis(rng.u64(1..20))).await;
         }
-    }
-
-    /// Reads a database at the default level, which is linearizable. Returns its sum.
-    async fn read(&self, db: Incarnation, rng: &mut fastrand::Rng) -> Option<i64> {
-        let floor = self.history.floor(db);
-        let call = self.net.call(CLIENTS, self.any(rng), move |node| async move { node.read(db).await });
-        let seen = timeout(ANSWER_TIMEOUT, call).await.ok()??.ok()?;
-        let sum = seen.sum;
-        self.history.read(db, floor, seen);
-        Some(sum)
     }
 
     /// Follows the feed of one database, at one member after another, and applies it to a value of its own.
@@ -259,7 +255,7 @@ impl Clients {
         self.under_way.fetch_sub(1, Ordering::Relaxed);
     }
 
-    fn any(&self, rng: &mut fastrand::Rng) -> Id {
+    pub(super) fn any(&self, rng: &mut fastrand::Rng) -> Id {
         self.members[rng.usize(..self.members.len())]
     }
 }

@@ -42,6 +42,8 @@ struct Platter {
     has_failed: bool,
     /// No sync completes.
     hung: bool,
+    /// No read for the state machine completes.
+    stalled: bool,
     rng: fastrand::Rng,
 }
 
@@ -90,6 +92,7 @@ impl Disk {
             failing: false,
             has_failed: false,
             hung: false,
+            stalled: false,
             rng: fastrand::Rng::with_seed(seed),
         };
         Self { inner: Arc::new(Mutex::new(platter)), planted }
@@ -115,6 +118,11 @@ impl Disk {
         self.lock().hung = hung;
     }
 
+    /// Reads for the state machine hang, or continue. Replication goes on, so followers can apply an entry first.
+    pub(super) fn set_stalled(&self, stalled: bool) {
+        self.lock().stalled = stalled;
+    }
+
     /// The power goes: of what no sync covered, some first part may have reached the disk.
     pub(super) fn crash(&self) {
         let mut platter = self.lock();
@@ -136,6 +144,14 @@ impl Disk {
         drop(platter);
         tokio::spawn(sync_all(self.clone(), requests));
         Log { disk: self.clone(), syncs, progress }
+    }
+
+    fn read(&self, range: impl RangeBounds<u64>) -> Vec<Entry> {
+        let (start, end) = (range.start_bound().cloned(), range.end_bound().cloned());
+        if matches!((start, end), (Bound::Included(start), Bound::Excluded(end)) if start >= end) {
+            return Vec::new();
+        }
+        self.lock().view.entries.range((start, end)).map(|(_, entry)| entry.clone()).collect()
     }
 
     fn write(&self, record: Record) -> u64 {
@@ -246,12 +262,11 @@ impl RaftLogReader<Types> for Log {
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        let start = range.start_bound().cloned();
-        let end = range.end_bound().cloned();
-        if matches!((start, end), (Bound::Included(start), Bound::Excluded(end)) if start >= end) {
-            return Ok(Vec::new());
+        let entries = self.disk.read(range);
+        while self.disk.lock().stalled {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        Ok(self.disk.lock().view.entries.range((start, end)).map(|(_, entry)| entry.clone()).collect())
+        Ok(entries)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -259,7 +274,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.try_get_log_entries(start..end.min(start + READ_MAX_ENTRIES)).await
+        Ok(self.disk.read(start..end.min(start + READ_MAX_ENTRIES)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The faults of a run, generated from its seed: members crash, freeze and restart, links fail in one or both
-//! directions, disks and networks slow down, syncs fail or hang, large messages are lost, and clocks jump.
+//! directions, disks and networks slow down, syncs fail or hang, large messages are lost, state machines stall, and
+//! clocks jump.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +87,7 @@ impl Faults {
     fn begin(&mut self, world: &mut World) {
         let ids: Vec<Id> = world.places.keys().copied().collect();
         let id = ids[self.rng.usize(..ids.len())];
-        match self.rng.u32(..17) {
+        match self.rng.u32(..18) {
             0..3 => {
                 let power = self.rng.bool();
                 self.crash(world, id, power);
@@ -123,6 +124,11 @@ impl Faults {
             15 => {
                 world.inject(PartialFault::LostEntries, id);
                 self.later(world, End::Links);
+            }
+            16 => {
+                world.note(format_args!("the state machine of member {id} stalls"));
+                world.places[&id].seat.disk.set_stalled(true);
+                self.later(world, End::Disk(id));
             }
             _ => {
                 let skew_ms = self.rng.i64(-10_000..10_000);
@@ -207,6 +213,7 @@ fn finish(world: &mut World, end: &End) {
             let disk = &world.places[id].seat.disk;
             disk.set_failing(false);
             disk.set_hung(false);
+            disk.set_stalled(false);
             disk.set_slowest(2);
         }
         End::Thaw(id, clock) => {

@@ -17,7 +17,7 @@ use crate::machine::{Command, CommandResult, Lineage, LogPosition, RootRef, Rule
 #[derive(Clone)]
 pub(super) struct History {
     /// Determines how transactions are encoded.
-    pub(super) kind: EngineKind,
+    kind: EngineKind,
     inner: Arc<Mutex<Book>>,
 }
 
@@ -86,6 +86,8 @@ pub(super) struct Read {
     pub(super) db: Incarnation,
     /// What was known to be committed before the call.
     pub(super) floor: u64,
+    /// The t that a quorum confirmed, unless it used a read index. A peer server may read at exactly this t.
+    pub(super) confirmed_t: Option<u64>,
     pub(super) contents: Contents,
 }
 
@@ -164,10 +166,10 @@ impl History {
         self.book().known(db)
     }
 
-    pub(super) fn read(&self, db: Incarnation, floor: u64, contents: Contents) {
+    pub(super) fn read(&self, read: Read) {
         let mut book = self.book();
-        book.knows(db, contents.t);
-        book.reads.push(Read { db, floor, contents });
+        book.knows(read.db, read.contents.t);
+        book.reads.push(read);
     }
 
     pub(super) fn observes(&self, holder: String, db: Incarnation, t: u64, contents: Contents) {

@@ -18,8 +18,9 @@ use tokio::task::JoinHandle;
 
 use super::net::{Id, Net};
 use super::node::Node;
+use super::planted::Planted;
 use crate::raft::types::{Raft, Snapshot, Types, Vote};
-use crate::raft::{Member, NodeId, RaftHandle};
+use crate::raft::{HealthBoard, Member, NodeId, RaftHandle};
 
 /// How long an outstanding append may stay unanswered.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -29,6 +30,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Links {
     pub(super) net: Net,
     pub(super) from: Id,
+    pub(super) health: Arc<HealthBoard>,
+    pub(super) planted: Option<Planted>,
 }
 
 /// One member's way to another.
@@ -36,13 +39,21 @@ pub(super) struct Link {
     net: Net,
     from: Id,
     to: Id,
+    health: Arc<HealthBoard>,
+    planted: Option<Planted>,
 }
 
 impl RaftNetworkFactory<Types> for Links {
     type Network = Link;
 
     async fn new_client(&mut self, to: NodeId, _: &Member) -> Link {
-        Link { net: self.net.clone(), from: self.from, to }
+        Link {
+            net: self.net.clone(),
+            from: self.from,
+            to,
+            health: Arc::clone(&self.health),
+            planted: self.planted,
+        }
     }
 }
 
@@ -101,11 +112,14 @@ impl RaftNetworkV2<Types> for Link {
             let mut requests = End::new(&self.net, self.from, self.to, requests);
             requests.run(move |node| drop(tokio::spawn(serve(node.raft.raft().clone(), incoming, answers))));
             let sent = Arc::new(AtomicU64::new(0));
-            let count = Arc::clone(&sent);
+            let (count, health, planted) = (Arc::clone(&sent), Arc::clone(&self.health), self.planted);
             let task = tokio::spawn(async move {
                 let mut input = stream::iter([first]).chain(input);
                 let mut is_stuck = false;
                 while let Some(request) = input.next().await {
+                    if planted != Some(Planted::UnannouncedCommit) {
+                        health.attestation.announce(request.leader_commit.as_ref());
+                    }
                     count.fetch_add(1, Ordering::Relaxed);
                     is_stuck |= !request.entries.is_empty() && requests.net.is_narrow(requests.from);
                     if !is_stuck {

@@ -105,7 +105,7 @@ impl Node {
         tokio::spawn(log.clone().probe(RESPONSE_TIMEOUT));
         let ground = RaftResources {
             id,
-            network: Links { net: net.clone(), from: id },
+            network: Links { net: net.clone(), from: id, health: Arc::clone(&health), planted },
             channels: None,
             health,
             log,
@@ -177,14 +177,15 @@ impl Node {
         self.group.update_access(changes, &[]).await.map(drop)
     }
 
-    /// Reads a value that includes everything acknowledged before the call.
-    pub(super) async fn read(&self, db: Incarnation) -> Result<Contents, Error> {
-        match self.planted {
-            Some(Planted::LocalRead) => {}
-            Some(Planted::UnconfirmedLeader) if self.raft.leadership().borrow().is_some() => {}
-            _ => self.confirm().await?,
+    /// Reads a value that includes `confirmed_t`, or else everything acknowledged before the call.
+    pub(super) async fn read(&self, db: Incarnation, confirmed_t: Option<u64>) -> Result<Contents, Error> {
+        if confirmed_t.is_none() && self.planted != Some(Planted::LocalRead) {
+            self.confirm().await?;
         }
         let slot = self.group.committed().get(db).ok_or_else(|| Error::new(Code::DbNotFound, "not here"))?;
+        if let Some(t) = confirmed_t {
+            self.group.reach(&slot, t, CALL_TIME).await?;
+        }
         slot.readable()?;
         // After a snapshot the value is that of its root, which may be ahead of what is applied.
         Ok(slot.tip().value.contents())

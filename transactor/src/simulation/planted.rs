@@ -19,8 +19,10 @@ pub(super) enum Planted {
     ForgottenVote,
     /// A linearizable read asks nobody.
     LocalRead,
-    /// A member that considers itself the leader answers a linearizable read without a majority.
+    /// A linearizable read trusts the first member that claims to lead, without a majority.
     UnconfirmedLeader,
+    /// A leader confirms reads before it has applied the commits that its followers know.
+    UnannouncedCommit,
     /// A linearizable read does not wait until its member has applied the read index.
     UnappliedReadIndex,
     /// Instants are what the clock says.

@@ -39,6 +39,17 @@ const MEMBERS: u64 = 3;
 /// The most members that are replaced in a run.
 const SPARES: u64 = 2;
 
+/// The settings of a run that its seed does not determine.
+#[derive(Clone, Copy)]
+pub(super) struct Scenario {
+    pub(super) kind: EngineKind,
+    pub(super) planted: Option<Planted>,
+    /// The most members that are replaced.
+    pub(super) max_spares: u64,
+    /// Whether reads ask a quorum before they fall back to a read index.
+    pub(super) asks_quorum: bool,
+}
+
 /// What a run came to.
 pub(super) struct Outcome {
     /// What did not hold.
@@ -53,8 +64,9 @@ pub(super) struct Outcome {
     pub(super) built_by_followers: usize,
     /// Excisions committed.
     pub(super) excisions: usize,
-    /// Linearizable reads that succeeded.
-    pub(super) reads: usize,
+    /// Reads that succeeded, by how they were confirmed.
+    pub(super) reads_by_quorum: usize,
+    pub(super) reads_by_read_index: usize,
     /// What was done to the world.
     pub(super) story: String,
 }
@@ -89,7 +101,8 @@ pub(super) struct World {
 pub(super) fn run(seed: u64, kind: EngineKind, planted: Option<Planted>) -> Outcome {
     fastrand::seed(seed);
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut world = World::with_spares(&mut rng, databases(seed), kind, planted, SPARES);
+    let scenario = Scenario { kind, planted, max_spares: SPARES, asks_quorum: true };
+    let mut world = World::new(&mut rng, databases(seed), scenario);
     world.run_until(CALM_MS);
     let mut faults = Faults::new(rng.fork());
     while world.now_ms < CALM_MS + TROUBLE_MS {
@@ -102,8 +115,9 @@ pub(super) fn run(seed: u64, kind: EngineKind, planted: Option<Planted>) -> Outc
 /// Starts a world without spare members, and runs it until its group is established.
 pub(super) fn established(seed: u64) -> World {
     fastrand::seed(seed);
-    let mut world =
-        World::with_spares(&mut fastrand::Rng::with_seed(seed), databases(seed), EngineKind::Toy, None, 0);
+    // Other messages would change the runs of the seeds that once failed.
+    let scenario = Scenario { kind: EngineKind::Toy, planted: None, max_spares: 0, asks_quorum: false };
+    let mut world = World::new(&mut fastrand::Rng::with_seed(seed), databases(seed), scenario);
     world.run_until(2 * CALM_MS);
     world
 }
@@ -133,6 +147,7 @@ pub(super) fn conclude(mut world: World, mut faults: Faults) -> Outcome {
     broken.extend(state.map(|state| format!("the group does not come to rest after healing: {state}")));
     let committed = book.logs.values().map(BTreeMap::len).sum();
     let roots = book.roots().len();
+    let reads_by_quorum = book.reads.iter().filter(|read| read.confirmed_t.is_some()).count();
     Outcome {
         broken,
         digest: book.digest(),
@@ -140,19 +155,15 @@ pub(super) fn conclude(mut world: World, mut faults: Faults) -> Outcome {
         roots,
         built_by_followers: book.built_by_followers,
         excisions: book.logs.keys().map(|db| book.excisions(*db).count()).sum(),
-        reads: book.reads.len(),
+        reads_by_quorum,
+        reads_by_read_index: book.reads.len() - reads_by_quorum,
         story: book.story.join("\n"),
     }
 }
 
 impl World {
-    fn with_spares(
-        rng: &mut fastrand::Rng,
-        databases: Vec<Incarnation>,
-        kind: EngineKind,
-        planted: Option<Planted>,
-        max_spares: u64,
-    ) -> Self {
+    fn new(rng: &mut fastrand::Rng, databases: Vec<Incarnation>, scenario: Scenario) -> Self {
+        let Scenario { kind, planted, max_spares, .. } = scenario;
         let (net, history) = (Net::new(rng.u64(..)), History::new(kind));
         let storage = Storage::new(kind);
         let disks = rng.u64(..);
@@ -189,6 +200,7 @@ impl World {
             net: this.net.clone(),
             history: this.history.clone(),
             engine: Arc::new(this.storage.open(planted)),
+            scenario,
             databases: this.databases.clone(),
             members,
             spares,

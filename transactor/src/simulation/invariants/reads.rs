@@ -8,6 +8,9 @@ use crate::simulation::history::{Answer, Book};
 pub(super) fn check(book: &Book) -> Result<(), String> {
     for read in &book.reads {
         let t = read.contents.t;
+        if let Some(confirmed) = read.confirmed_t.filter(|confirmed| *confirmed < read.floor) {
+            return Err(format!("a quorum confirmed t {confirmed} when t {} was known", read.floor));
+        }
         if t < read.floor {
             return Err(format!("a read saw t {t} when t {} was known", read.floor));
         }
