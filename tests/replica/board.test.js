@@ -281,6 +281,26 @@ test("offline edits of a draft that a teammate commits are handed back, and can 
   await settledWith("Call Cy");
 });
 
+test("a late edit of a task that its draft has added stays in the notice when the others are applied", async () => {
+  await shareDraft("Errands");
+  await enter(column(second, "To do").getByLabel("Add a task"), "Buy tape");
+  await card(first, "Buy tape").waitFor();
+  await whileOffline(first, async () => {
+    await rename(first, "Buy tape", "Buy wide tape");
+    await rename(first, "Call Bo twice", "Call Bo again");
+    await button(second, "Commit").click();
+    await status(second, "Synced");
+  });
+  await notice(first, "Buy wide tape").filter({ hasText: "Call Bo again" }).waitFor();
+  await button(first, "Apply to the main board").click();
+  await card(second, "Call Bo again").waitFor();
+  const rest = notice(first, "Repeat the changes that you still want");
+  await rest.waitFor();
+  assert.deepEqual(await rest.getByRole("listitem").allTextContents(), ["Change a task to “Buy wide tape”"]);
+  await button(rest, "Dismiss").click();
+  await settledWith("Buy tape");
+});
+
 test("two renames of a task within a draft ask which title to keep", async () => {
   await shareDraft("Names");
   await renameInBoth("Call Cy", "Call Cy now", "Call Cy later");

@@ -168,8 +168,7 @@ impl<'a> Draft<'a> {
             let (entity, value) =
                 (portable(&Value::Ref(datom.e), view, ids)?, portable(&datom.v, view, ids)?);
             let which = if attribute.cardinality == Cardinality::Many { value.clone() } else { Edn::nil() };
-            let key = format!("{:?} {entity} {} {which}", self.name, attribute.ident);
-            let key = blake3::hash(key.as_bytes()).to_hex()[..32].to_owned();
+            let key = edit_key(self.name, &entity, &attribute.ident, &which);
             // The base of an edit that was changed back may be outdated.
             let earlier = self.edits.get(&key).filter(|edit| edit.is_effective());
             let is_caused = replacements.cause(datom);
@@ -196,6 +195,13 @@ impl<'a> Draft<'a> {
             };
         }
         Ok(Revision::of(self, view, changed))
+    }
+
+    /// The draft with the entities that `rejected` was to create in it. Later edits may already refer to them.
+    pub(crate) fn with_entities_of(&self, rejected: &Revision) -> Draft<'a> {
+        let mut edits = rejected.edits_of_new_entities();
+        edits.extend(self.edits.clone());
+        Draft { name: self.name, revision: self.revision.clone(), edits, texts: self.texts.clone() }
     }
 
     /// The revision that removes the edits `removed`, which are from [`Draft::diff`].
@@ -250,6 +256,12 @@ impl<'a> Draft<'a> {
     fn effective(&self) -> impl Iterator<Item = &Edit> {
         self.edits.values().filter(|edit| edit.is_effective())
     }
+}
+
+/// The key of an edit in `draft`. `which` is its value if the attribute has cardinality many, and otherwise nil.
+fn edit_key(draft: &str, entity: &Edn, attribute: &Keyword, which: &Edn) -> String {
+    let text = format!("{draft:?} {entity} {attribute} {which}");
+    blake3::hash(text.as_bytes()).to_hex()[..32].to_owned()
 }
 
 /// A value in the form that means the same to every replica.

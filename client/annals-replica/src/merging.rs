@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use annals_db::Db;
-use annals_wire::v1::ValueList;
 use bytes::Bytes;
 
 use crate::checks::{self, Field};
@@ -133,8 +132,7 @@ impl Merger<'_> {
 /// Adds `revision`, the edits of `earlier`, to those of `later`. Returns `None` if that is not possible.
 fn absorb_revision(later: &mut Settled, mut revision: Revision, earlier: &Settled) -> Option<()> {
     revision.extend(Revision::rejected(later)?);
-    later.data = Some(forms::data(revision.forms(forms::tx_id(&id(later)).ok()?).ok()?));
-    later.checks = Some(ValueList { values: revision.checks() });
+    revision.store_in(later).ok()?;
     let points: Vec<_> = earlier.made_on.iter().filter(|it| !later.made_on.contains(it)).cloned().collect();
     later.made_on.extend(points);
     Some(())

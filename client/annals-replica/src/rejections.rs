@@ -55,6 +55,10 @@ impl Rejections {
         self.all.iter().cloned().collect()
     }
 
+    pub(crate) fn get(&self, tx_id: &Bytes) -> Option<&Settled> {
+        self.all.iter().find(|rejection| id(rejection) == *tx_id)
+    }
+
     /// Erases the values that came from the server, because some must disappear. Conflicts get their values from `db`.
     pub(crate) fn forget_reasons(&mut self, db: &Db) {
         for rejection in &mut self.all {

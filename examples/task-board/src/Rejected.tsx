@@ -56,11 +56,14 @@ function Agreed({ rejection }: { rejection: Rejection }) {
 function HandedBack({ rejection, titles }: Props) {
   const replica = useReplica();
   const apply = () => replica.resolve(rejection, rejection.data, { draft: null, label: "Apply the edits of a draft" });
+  // The others stay in the rejection: a task that the draft has added gets an id that this replica cannot know.
+  const canApply = rejection.edits.some((edit) => titles.has(edit.entity) || isCreation(edit));
   return (
     <Notice title="Your edits did not reach the draft" onClose={() => replica.dismiss(rejection)}>
       <p>{rejection.reason}</p>
       <Edits rejection={rejection} titles={titles} />
-      <button onClick={apply}>Apply to the main board</button>
+      {canApply ? <button onClick={apply}>Apply to the main board</button>
+        : <p>These tasks were added in the draft, or have been deleted. Repeat the changes that you still want.</p>}
     </Notice>
   );
 }
@@ -107,7 +110,7 @@ function summary(entity: Entity, edits: RejectedEdit[], titles: Titles): string 
   if (title && !title.added) return `Delete “${title.value}”`;
   if (edits.some(isCreation)) return `Add “${title?.value}”`;
   const values = edits.map(({ attribute, value, added }) => `“${show(`${attribute}`, added ? value : null)}”`);
-  return `Change ${nameOf(entity, titles)} to ${values.join(", ")}`;
+  return `Change ${titles.has(entity) ? nameOf(entity, titles) : "a task"} to ${values.join(", ")}`;
 }
 
 function nameOf(entity: Entity, titles: Titles): string {

@@ -116,7 +116,8 @@ impl Replica {
     }
 
     /// As [`Replica::resolve`], but also the edit of a draft is resolved in the database. To apply the edits of a draft
-    /// that no longer exists, pass [`Rejection::tx_data`].
+    /// that no longer exists, pass [`Rejection::tx_data`]. Edits of entities that the draft had created earlier cannot be
+    /// applied, because their ids are not known. They stay in the rejection.
     ///
     /// # Errors
     /// As [`Replica::resolve`].

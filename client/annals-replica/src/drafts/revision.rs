@@ -12,12 +12,12 @@ use annals_wire::v1 as wire;
 use annals_wire::value::to_edn;
 
 use super::edit::Edit;
-use super::{Draft, by_name, looked_up, tempid_prefix};
+use super::{Draft, by_name, edit_key, looked_up, portable, tempid_prefix};
 use crate::forms::{self, keyword, map, string, uuid, vector};
 use crate::ids::{DRAFTS, Ids};
 use crate::resolution::Rest;
 use crate::v1::{self, Conflict, QueueEntry, Settled};
-use crate::{Result, checks};
+use crate::{Result, checks, rejections};
 
 const KEY: &str = "draft.edit/key";
 const CHANGE: &str = "draft.edit/change";
@@ -129,7 +129,13 @@ impl Revision {
 
     /// The edits as the user has made them: their bases are the values in the view of the draft.
     pub(crate) fn shown(&self, db: &Db, ids: &mut Ids) -> Vec<v1::Edit> {
-        self.writes.values().map(|write| write.in_view().shown(db, ids)).collect()
+        self.in_view(db, ids).iter().map(|edit| edit.shown(db, ids)).collect()
+    }
+
+    /// The edits of entities that exist only in the draft, by key.
+    pub(super) fn edits_of_new_entities(&self) -> BTreeMap<String, Edit> {
+        let writes = self.writes.iter().filter(|(_, write)| write.edit.entity.as_str().is_some());
+        writes.map(|(key, write)| (key.clone(), write.edit.clone())).collect()
     }
 
     /// The conflicts with the edits that `draft` has now.
@@ -141,10 +147,11 @@ impl Revision {
     }
 
     /// What remains of these rejected edits when the application has seen the conflicts `shown`, and has `chosen` edits.
+    /// If there never was a conflict, `shown` is `None`, and only those remain.
     pub(crate) fn resolve(
         self,
         draft: &Draft<'_>,
-        shown: &[Conflict],
+        shown: Option<&[Conflict]>,
         chosen: Revision,
         db: &Db,
         ids: &mut Ids,
@@ -155,12 +162,12 @@ impl Revision {
         let (mut writes, mut spared) = (BTreeMap::new(), BTreeSet::new());
         for (key, mut write) in self.writes {
             let current = write.conflict(&key, draft, db, ids);
-            if let Some(conflict) = shown.iter().find(|it| field(it) == field(&current)) {
+            if let Some(conflict) = shown.into_iter().flatten().find(|it| field(it) == field(&current)) {
                 let is_current = forms::is_same(conflict.theirs.as_ref(), current.theirs.as_ref());
                 write = if is_current { write.yielding(draft, &key) } else { write.outdated(conflict, ids) };
                 let outcome = chosen.writes.get(&key).unwrap_or(&write);
                 spared.extend(Some(outcome).filter(is_asserted).map(Write::entity));
-            } else if shown.is_empty() && !chosen.writes.contains_key(&key) {
+            } else if shown.is_none() && !chosen.writes.contains_key(&key) {
                 continue;
             } else if write.expected == Expected::Anything {
                 write.expected = Expected::before(&write.edit, draft, &key, db);
@@ -175,16 +182,50 @@ impl Revision {
         resolved
     }
 
-    /// The edits as a checked transaction on the database. Of the entities that the draft creates, only those of the
-    /// transactions `own` can be created there, so the edits of the others are left out.
-    pub(crate) fn for_database(&self, db: &Db, own: impl Iterator<Item = u128>) -> Rest {
+    /// Removes and returns the edits that name an entity which an earlier transaction has created in the draft. Its id in
+    /// the database is not known, and only the transactions of `rejection` can still create theirs.
+    pub(crate) fn take_inapplicable(&mut self, rejection: &Settled, db: &Db, ids: &Ids) -> Option<Revision> {
+        let earlier = rejection.intent.iter().flat_map(|intent| intent.predecessors.iter().cloned());
+        let own = earlier.chain([rejections::id(rejection)]).filter_map(|id| forms::tx_id(&id).ok());
         let own: Vec<String> = own.map(tempid_prefix).collect();
         let is_own = |tempid: &str| own.iter().any(|prefix| tempid.starts_with(prefix));
-        let edits = self.writes.values().map(Write::in_view);
-        let edits: Vec<Edit> =
-            edits.filter(|edit| edit.is_effective() && edit.tempids(db).all(is_own)).collect();
+        let writes: BTreeMap<String, Write> =
+            self.writes.extract_if(.., |_, write| !write.in_view().tempids(db).all(is_own)).collect();
+        Some(Revision { draft: self.draft.clone(), writes }).filter(|it| !it.in_view(db, ids).is_empty())
+    }
+
+    /// The edits as a checked transaction on the database.
+    pub(crate) fn for_database(&self, db: &Db, ids: &Ids) -> Rest {
+        let edits = self.in_view(db, ids);
         let checks = edits.iter().flat_map(|edit| edit.checks(db)).collect();
         Rest { forms: edits.iter().flat_map(Edit::forms).collect(), checks, shown: Vec::new() }
+    }
+
+    /// `rejection` with these edits in place of its own.
+    pub(crate) fn store_in(&self, rejection: &mut Settled) -> Result<()> {
+        rejection.data = Some(forms::data(self.forms(forms::tx_id(&rejections::id(rejection))?)?));
+        rejection.checks = Some(wire::ValueList { values: self.checks() });
+        Ok(())
+    }
+
+    /// The changes that the edits have made to the view of the draft.
+    fn in_view(&self, db: &Db, ids: &Ids) -> Vec<Edit> {
+        let change = |(key, write): (&String, &Write)| match write.in_view() {
+            edit if edit.is_effective() => Some(edit),
+            // One of several edits that have canceled each other out, or the acceptance of another user's value.
+            edit if edit.has_cardinality_one(db) => None,
+            edit if edit.value.is_nil() => Some(Edit { base: self.set_value(key, &edit, db, ids)?, ..edit }),
+            edit => Some(Edit { base: Edn::nil(), ..edit }),
+        };
+        self.writes.iter().filter_map(change).collect()
+    }
+
+    /// The value of a set that `edit` takes out of the draft again, if `db` has it. Only the key records it, as a hash.
+    fn set_value(&self, key: &str, edit: &Edit, db: &Db, ids: &Ids) -> Option<Edn> {
+        let e = EntityId::from_long(edit.entity.as_long()?)?;
+        let values = db.values(e, db.schema().attribute_of(&edit.attribute)?.id).ok()?;
+        let mut values = values.iter().filter_map(|(value, _)| portable(value, db, ids).ok());
+        values.find(|value| edit_key(&self.draft, &edit.entity, &edit.attribute, value) == key)
     }
 }
 

@@ -76,6 +76,25 @@ impl Replica {
         settled
     }
 
+    /// Adds to `record` what becomes of the rejection that `entry` resolves, once that has an outcome. If `entry` has not
+    /// taken over all its edits, the others stay listed.
+    pub(super) fn finish_resolution(&self, entry: &Entry, record: &mut Record) {
+        let QueueEntry { resolves, intent, .. } = &entry.stored;
+        if resolves.is_empty() {
+            return;
+        }
+        let is_partial = intent.as_ref().is_none_or(|intent| !intent.predecessors.contains(resolves));
+        let (db, ids) = (self.confirmed.db(), &self.predictor.ids);
+        let remainder = |mut rejection: Settled| {
+            let rest = Revision::rejected(&rejection)?.take_inapplicable(&rejection, db, ids)?;
+            rest.store_in(&mut rejection).ok().map(|()| rejection)
+        };
+        match is_partial.then(|| self.rejections.get(resolves)).flatten().cloned().and_then(remainder) {
+            Some(rest) => record.rejections.push(rest),
+            None => record.dismissed.push(resolves.clone()),
+        }
+    }
+
     /// Merges the new rejections in `record` with the listed ones.
     pub(super) fn merge_rejections(&self, record: &mut Record) {
         if record.rejections.iter().any(has_checks) {
@@ -103,15 +122,21 @@ impl Replica {
         let id = forms::tx_id(&tx_id)?;
         let mut resolution = forms::parse_with_prefix(data, &format!("annals/{id:x}/"))?;
         resolution.iter_mut().for_each(|form| self.predictor.make_current(form));
+        let in_database = |Rest { forms, checks, shown }| {
+            (entry_of(forms, strong), Checks { of_prediction: checked, inherited: checks, shown })
+        };
+        let mut is_partial = false;
         let (mut entry, checks) = match Revision::rejected(rejection) {
             Some(rejected) if !draft.is_empty() => {
                 (self.resolve_in_draft(id, rejection, rejected, resolution)?.entry(id)?, Checks::default())
             }
-            rejected => {
-                let Rest { forms, checks, shown } =
-                    self.resolve_in_database(rejection, rejected, resolution)?;
-                (entry_of(forms, strong), Checks { of_prediction: checked, inherited: checks, shown })
+            Some(mut rejected) if Revision::parse(&resolution, &[]).is_some() => {
+                let (db, ids) = (&self.prediction.db, &self.predictor.ids);
+                is_partial = rejected.take_inapplicable(rejection, db, ids).is_some();
+                in_database(rejected.for_database(db, ids))
             }
+            Some(_) => in_database(Rest { forms: resolution, ..Rest::default() }),
+            None => in_database(self.resolve_in_database(rejection, resolution)?),
         };
         if !entities_in(&mut entry.forms.get_or_insert_default().values).is_disjoint(&entities_of(rejection))
         {
@@ -119,7 +144,7 @@ impl Replica {
         }
         let (resolves, mut intent) =
             (rejections::id(rejection), rejection.intent.clone().unwrap_or_default());
-        intent.predecessors.push(resolves.clone());
+        intent.predecessors.extend((!is_partial).then(|| resolves.clone()));
         let label = if label.is_empty() { take(&mut intent.label) } else { label };
         let intent = Some(Intent { label, has_handler, ..intent });
         self.enqueue(id, QueueEntry { resolves, strong, intent, ..entry }, checks)?;
@@ -137,41 +162,30 @@ impl Replica {
     ) -> Result<Revision> {
         let name = rejected.draft.clone();
         let draft = Draft::read(&self.prediction.db, &name)?;
+        // The conflicts follow the draft, so they disappear if a collaborator changes the value back.
+        let has_conflicted = !rejection.conflicts.is_empty() || has_failed_check(rejection);
         let chosen = match Revision::parse(&resolution, &[]) {
             Some(repeated) => repeated,
+            None if has_conflicted => self.revise(&draft.with_entities_of(&rejected), id, resolution)?.0,
             None => self.revise(&draft, id, resolution)?.0,
         };
-        Ok(rejected.resolve(
-            &draft,
-            &rejection.conflicts,
-            chosen,
-            &self.prediction.db,
-            &mut self.predictor.ids,
-        ))
+        let shown = has_conflicted.then_some(&rejection.conflicts[..]);
+        Ok(rejected.resolve(&draft, shown, chosen, &self.prediction.db, &mut self.predictor.ids))
     }
 
-    /// The whole transaction that resolves `rejection`, which has the edits `rejected` if it was to edit a draft.
-    fn resolve_in_database(
-        &self,
-        rejection: &Settled,
-        rejected: Option<Revision>,
-        resolution: Vec<wire::Value>,
-    ) -> Result<Rest> {
-        let db = &self.prediction.db;
-        let mut rest = match rejected {
-            Some(rejected) if Revision::parse(&resolution, &[]).is_some() => {
-                let earlier = rejection.intent.iter().flat_map(|intent| intent.predecessors.iter().cloned());
-                let own = earlier.chain([rejections::id(rejection)]).filter_map(|id| forms::tx_id(&id).ok());
-                return Ok(rejected.for_database(db, own));
-            }
-            Some(_) => Rest::default(),
-            None => resolution::rest(db, &self.predictor, rejection, &resolution)?,
-        };
+    /// The whole transaction that resolves `rejection`, which was not to edit a draft.
+    fn resolve_in_database(&self, rejection: &Settled, resolution: Vec<wire::Value>) -> Result<Rest> {
+        let mut rest = resolution::rest(&self.prediction.db, &self.predictor, rejection, &resolution)?;
         rest.forms.extend(resolution);
         // In another era, the ids of the conflicts may name other entities.
         rest.shown.retain(|_| rejection.era == self.confirmed.lineage.era);
         Ok(rest)
     }
+}
+
+fn has_failed_check(rejection: &Settled) -> bool {
+    let outcome = rejection.outcome.as_ref().and_then(|it| it.outcome.as_ref());
+    matches!(outcome, Some(Outcome::Rejected(status)) if decode_error(status.clone()).code() == Code::CasFailed)
 }
 
 /// The entities that the application can have from a rejection.

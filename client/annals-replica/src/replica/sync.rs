@@ -301,12 +301,12 @@ impl Replica {
         for outcome in &record.outcomes {
             let id = forms::tx_id(&outcome.tx_id)?;
             let entry = self.queue.get(id);
-            let resolves = entry.map(|entry| entry.stored.resolves.clone()).filter(|id| !id.is_empty());
-            let is_done = matches!(outcome.outcome, Some(Outcome::Committed(_))) && resolves.is_none();
+            let is_resolution = entry.is_some_and(|entry| !entry.stored.resolves.is_empty());
+            let is_done = matches!(outcome.outcome, Some(Outcome::Committed(_))) && !is_resolution;
             let (bytes, dependencies) =
                 entry.map(|it| (it.bytes, it.dependencies.clone())).unwrap_or_default();
             settled.push(Dequeued { id, bytes, dependencies, is_done });
-            rejections.dismissed.extend(resolves);
+            entry.into_iter().for_each(|entry| self.finish_resolution(entry, &mut rejections));
         }
         let (mut bytes, first) = (record.encode_to_vec(), self.step.output.settled.len());
         if let Err(cause) = self.apply(record, bytes.len()) {

@@ -251,6 +251,35 @@ fn a_conflict_is_resolved_in_its_draft_with_the_edits_that_did_not_conflict() {
 }
 
 #[test]
+fn a_resolution_keeps_the_edits_whose_conflict_has_disappeared() {
+    let (mut one, mut two) = in_conflict(&retitle("theirs"), &[&retitle("mine")]);
+    edit(&mut one, &retitle("planned"));
+    one.sync();
+    two.sync();
+    let shown = two.rejections[0].clone();
+    assert_eq!(shown.conflicts, []);
+    assert_eq!(resolve(&mut two, shown, Some("[]"), "plan"), [None]);
+    assert_eq!(diff(&mut two), [r#"task/title "first" "mine""#]);
+}
+
+#[test]
+fn a_conflict_is_resolved_although_a_later_edit_refers_to_its_new_entity() {
+    for (data, title) in [("[]", "theirs"), (&*retitle("mine"), "mine")] {
+        let (_, mut one, mut two) = shared_draft();
+        edit(&mut one, &retitle("theirs"));
+        one.sync();
+        let mine = r#"[{:db/id "new" :task/team "red" :task/title "added"} [:db/add [:task/code "a"] :task/title "mine"]]"#;
+        let task = edit(&mut two, mine);
+        edit(&mut two, &format!("[{{:note/task {task}}}]"));
+        two.sync();
+        assert_eq!(two.take_outcomes(), [Some(Code::CasFailed), None]);
+        let shown = two.rejections[0].clone();
+        assert_eq!(resolve(&mut two, shown, Some(data), "plan"), [None]);
+        assert_eq!(two.read(in_draft(TITLES)).rows, quoted(["added", title]));
+    }
+}
+
+#[test]
 fn a_choice_in_a_draft_is_rejected_if_the_value_is_not_the_one_that_was_shown() {
     for (data, mine) in [("[]", "theirs"), (&*retitle("mine"), "mine")] {
         for has_arrived in [false, true] {
@@ -317,7 +346,60 @@ fn edits_that_are_handed_back_neither_overwrite_a_newer_value_nor_create_part_of
     assert_eq!(edit_texts(&shown), [r#"+ task/title "late""#, r#"+ task/title "part""#]);
     assert_eq!(resolve(&mut two, shown, None, ""), [Some(Code::CasFailed)]);
     assert_eq!(conflict_texts(&two.rejections), [r#"task/title "planned" "late" "newer""#]);
-    assert_eq!(edit_texts(&two.rejections[0]), [r#"+ task/title "late""#]);
+    let edits: Vec<_> = two.rejections.iter().map(edit_texts).collect();
+    assert_eq!(edits, [[r#"+ task/title "part""#], [r#"+ task/title "late""#]]);
+}
+
+#[test]
+fn an_edit_that_is_handed_back_and_cannot_be_applied_stays_listed() {
+    let (server, mut one, mut two) = shared_draft();
+    let task = edit(&mut two, r#"[{:db/id "task" :task/team "red" :task/title "added"}]"#);
+    two.sync();
+    one.sync();
+    edit(&mut two, &format!(r#"[[:db/add {task} :task/title "renamed"]]"#));
+    edit(&mut two, &retitle("late"));
+    run(&mut one, Command::Commit(Empty {}));
+    one.sync();
+    two.sync();
+    two.take_outcomes();
+    for _ in 0..2 {
+        let [shown] = &two.rejections.clone()[..] else { panic!("{:?}", two.rejections) };
+        assert_eq!(resolve(&mut two, shown.clone(), None, ""), [None]);
+        assert_eq!(two.rows(TITLES), quoted(["added", "late"]));
+    }
+    let mut two = offline(&server, &two.store.copy(), Settings::default());
+    let shown = two.rejections[0].clone();
+    assert_eq!(edit_texts(&shown), [r#"+ task/title "renamed""#]);
+    let task = two.rows(r#"[:find ?e :where [?e :task/title "added"]]"#).remove(0);
+    let rename = format!(r#"[[:db/add {task} :task/title "renamed"]]"#);
+    assert_eq!((resolve(&mut two, shown, Some(&rename), ""), two.rejections.len()), (vec![None], 0));
+}
+
+#[test]
+fn edits_that_undo_those_of_a_set_are_handed_back() {
+    let change = |added: &str, removed: &str| {
+        format!(
+            r#"[[:db/add [:task/code "a"] :task/tags "{added}"] [:db/retract [:task/code "a"] :task/tags "{removed}"]]"#
+        )
+    };
+    let (server, mut one, mut two) = shared_draft();
+    server.commit(r#"[{:task/code "a" :task/tags ["kept" "old"]}]"#);
+    one.sync();
+    edit(&mut one, &change("new", "old"));
+    one.sync();
+    two.sync();
+    edit(&mut two, &change("old", "new"));
+    run(&mut one, Command::Commit(Empty {}));
+    one.sync();
+    two.sync();
+    two.take_outcomes();
+    let shown = two.rejections[0].clone();
+    assert_eq!(edit_texts(&shown), [r#"+ task/tags "old""#, r#"- task/tags "new""#]);
+    assert_eq!(resolve(&mut two, shown, None, ""), [None]);
+    assert_eq!(
+        two.rows("[:find ?tag :where [_ :task/tags ?tag] :order-by [[?tag :asc]]]"),
+        quoted(["kept", "old"])
+    );
 }
 
 fn remove(tab: &mut Tab, attribute: &str) -> Result<(), Code> {
