@@ -3,13 +3,16 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use annals_edn::Code;
 use annals_replica::v1::draft_command::Command;
 use annals_replica::v1::input::Input;
 use annals_replica::v1::{DraftCommand, QueueEntry, Read, Settings, Transact};
 use annals_wire::Message;
 use bytes::Bytes;
 
-use crate::model::{Server, Store, TITLES, Tab, device, offline, query, quoted, retitle, server_with_a_task};
+use crate::model::{
+    Server, Store, TITLES, Tab, device, edit_texts, offline, query, quoted, retitle, server_with_a_task,
+};
 
 const TYPES: [(&str, &str); 13] = [
     ("bigdec", "1.50M"),
@@ -31,7 +34,15 @@ const TYPES: [(&str, &str); 13] = [
 fn frozen_formats_open_and_their_transactions_are_sent_with_the_same_bytes() {
     let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility");
     for name in ["replica-1", "replica-3", "replica-4", "replica-5"] {
-        check(&frozen.join(name).join("messages"));
+        let directory = frozen.join(name).join("messages");
+        check(&directory, false);
+        // These releases have not recorded the organization.
+        let mut tab = open(&directory);
+        tab.notify(Input::Organization("acme".to_owned()));
+        tab.connect();
+        tab.flush();
+        assert_eq!(tab.take_outcomes(), [Some(Code::Config); 5], "{name}");
+        assert!(tab.rejections.iter().all(|it| !edit_texts(it).is_empty()) && tab.rejections.len() == 5);
     }
 }
 
@@ -55,16 +66,21 @@ fn what_this_replica_stores_opens() {
             fs::write(directory.join(format!("{name}-{at}.binpb")), message).unwrap();
         }
     }
-    check(&directory);
+    check(&directory, true);
     if frozen.is_none() {
         fs::remove_dir_all(directory).unwrap();
     }
 }
 
-/// A snapshot, updates, a draft, and every kind of entry.
+/// A snapshot, updates, a draft, a rejection, and every kind of entry.
 fn filled() -> (Server, Store) {
     let server = server_with_a_task();
     let mut tab = device(&server);
+    tab.notify(Input::Organization("zenith".to_owned()));
+    tab.transact(&retitle("rejected"), Transact { label: "Rename".to_owned(), ..Transact::default() })
+        .unwrap();
+    tab.notify(Input::Organization("acme".to_owned()));
+    tab.sync();
     for (kind, value) in TYPES {
         server.commit(&format!(
             "[{{:db/ident :all/{kind} :db/valueType :db.type/{kind} :db/cardinality :db.cardinality/one}}]"
@@ -93,21 +109,33 @@ fn filled() -> (Server, Store) {
     (server, tab.store.clone())
 }
 
-fn check(directory: &Path) {
-    let read = |name: &str| -> Vec<Bytes> {
-        (0..)
-            .map_while(|at| fs::read(directory.join(format!("{name}-{at}.binpb"))).ok())
-            .map(Bytes::from)
-            .collect()
-    };
+fn read(directory: &Path, name: &str) -> Vec<Bytes> {
+    (0..)
+        .map_while(|at| fs::read(directory.join(format!("{name}-{at}.binpb"))).ok())
+        .map(Bytes::from)
+        .collect()
+}
+
+fn open(directory: &Path) -> Tab {
     let store = Store::default();
-    for record in read("record") {
+    for record in read(directory, "record") {
         store.write(annals_replica::v1::StoreWrite { record, ..Default::default() });
     }
-    read("entry")
+    read(directory, "entry")
         .into_iter()
         .for_each(|entry| store.append(QueueEntry::decode(entry.clone()).unwrap().tx_id, entry));
-    let mut tab = offline(&Server::new(), &store, Settings::default());
+    offline(&Server::new(), &store, Settings::default())
+}
+
+/// Releases after 0.3.0 store labels and organizations.
+fn check(directory: &Path, has_intents: bool) {
+    let mut tab = open(directory);
+    if has_intents {
+        let intent = tab.rejections[0].intent.clone().unwrap();
+        assert_eq!((&*intent.label, intent.organization()), ("Rename", "zenith"));
+        assert!(tab.status.has_organization);
+        tab.notify(Input::Organization("acme".to_owned()));
+    }
     assert!(tab.reported.errors.is_empty(), "{:?}", tab.reported.errors);
     assert_eq!((tab.status.complete, tab.status.basis_t, tab.status.pending), (true, 34, 5));
     assert_eq!(tab.rows(TITLES), quoted(["checked", "created", "offline"]));
@@ -121,7 +149,7 @@ fn check(directory: &Path) {
         let expected = annals_edn::read_one(value).unwrap().to_string();
         assert_eq!(tab.rows(&format!("[:find ?v :where [_ :all/{kind} ?v]]")), [expected]);
     }
-    assert_eq!(sent(&mut tab), read("sent"));
+    assert_eq!(sent(&mut tab), read(directory, "sent"));
 }
 
 /// The data of the transactions in the request that subscribes. With other bytes, a server would reject the id as reused.

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use annals_client::{Bearer, Client, Code, Profile, Read};
-use annals_replica_native::{DRAFT_SCHEMA, Options, Replica, Scope, Status, Subject, TransactOptions, View};
+use annals_replica_native::{
+    DRAFT_SCHEMA, DraftAction, Options, Replica, Scope, Status, Subject, TransactOptions, View,
+};
 use annals_suite::harness::{Folder, PATIENCE, Signal, signal};
 use annals_wire::v1;
 
@@ -173,6 +175,44 @@ async fn conflicts_drafts_history_scopes_and_storage_errors_reach_the_applicatio
     assert_eq!(within(titles.next()).await.unwrap().rows.len(), 0);
     replica.close();
     assert_eq!(titles.next().await.unwrap_err().code(), Code::Cancelled);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edits_are_removed_from_a_draft_and_late_ones_are_applied_to_the_database() {
+    let folder = Folder::serving(&[]);
+    let (client, directory) = (folder.client(), folder.path().join("laptop"));
+    create(&client).await;
+    let in_draft = TransactOptions { draft: Some("plan".to_owned()), ..TransactOptions::default() };
+    let desk = Board::open(&client, &folder.path().join("desk")).await;
+    desk.replica.create_draft("plan", "{}").unwrap();
+    for data in [&retitle("planned"), r#"[{:task/title "unwanted"}]"#] {
+        desk.replica.transact_with(data, &in_draft).unwrap();
+    }
+    let mut unwanted = desk.replica.diff_draft("plan").unwrap();
+    unwanted.retain(|edit| edit.base.is_none());
+    within(desk.replica.remove_from_draft("plan", &unwanted).unwrap().outcome()).await.unwrap();
+    assert_eq!(desk.titles(&View::Draft("plan".to_owned())), r#"["planned"]"#);
+    let repeated = desk.replica.remove_from_draft("plan", &unwanted);
+    assert_eq!(repeated.err().map(|error| error.code()), Some(Code::CasFailed));
+
+    drop(Board::open(&client, &directory).await);
+    let laptop = Board::open(&offline(&folder), &directory).await;
+    for data in [&retitle("late"), r#"[{:task/title "added" :task/parent [:task/code "a"]}]"#] {
+        laptop.replica.transact_with(data, &in_draft).unwrap();
+    }
+    drop(laptop);
+    within(desk.replica.commit_draft("plan").unwrap().outcome()).await.unwrap();
+    let laptop = Board::open(&client, &directory).await;
+    laptop.until(|status| status.pending == 0).await;
+    let [rejection] = &laptop.replica.rejections()[..] else { panic!("the late edits are merged") };
+    assert_eq!((&rejection.draft, rejection.edits.len()), (&Some(DraftAction::Edit("plan".to_owned())), 3));
+    let in_missing_draft = laptop.replica.resolve(rejection.id, &rejection.tx_data);
+    assert_eq!(in_missing_draft.err().map(|error| error.code()), Some(Code::NotAnEntity));
+    let applied = laptop.replica.resolve_in_database(rejection.id, &rejection.tx_data).unwrap();
+    let t = within(applied.outcome()).await.unwrap().t;
+    desk.until(|status| status.t == t).await;
+    assert_eq!(desk.titles(&View::Current), r#"["added" "late"]"#);
+    assert!(laptop.replica.rejections().is_empty());
 }
 
 async fn with_key(folder: &Folder, name: &str, grant: v1::Grant) -> Client {
