@@ -82,6 +82,7 @@ def test_the_status_covers_the_callers_databases_and_survives_the_transactors(tm
         status = cluster.web.get("/v1/status").json
         (leader,) = status["transactors"]
         assert (status["leader"], status["error"], leader["role"], leader["lag"]) == ("1", None, "leader", 0)
+        assert leader["voter"] is True
         assert [peer["id"] for peer in status["peers"]] == ["peer-1", "peer-2"]
         scoped = cluster.web.with_key(cluster.create_key("--role", "reader", "--database", "other"))
         assert [member["lag"] for member in scoped.get("/v1/status").json["transactors"]] == [None]
@@ -89,7 +90,7 @@ def test_the_status_covers_the_callers_databases_and_survives_the_transactors(tm
         cluster.kill("node-1")
         status = cluster.web.get("/v1/status").json
         assert status["leader"] is None and "no transactor" in status["error"]
-        assert [(member["endpoint"], member["reachable"]) for member in status["transactors"]] == [
-            (leader["endpoint"], False)
+        assert [(member["endpoint"], member["reachable"], member["voter"]) for member in status["transactors"]] == [
+            (leader["endpoint"], False, None)
         ]
         assert [peer["id"] for peer in status["peers"]] == ["peer-1"]

@@ -90,3 +90,36 @@ test("without a majority, the cluster screen names no leader and warns that comm
   await page.getByText(/^Transactor \d$/).waitFor();
   assert.equal(await warning.count(), 0);
 });
+
+test("learners that cannot be reached do not count toward a majority", async () => {
+  const page = await open(proxied);
+  await page.route("**/v1/status", async (route) => {
+    const status = await (await route.fetch()).json();
+    const learner = { ...status.transactors[0], role: null, voter: false, reachable: false };
+    status.transactors.push(...["4", "5", "6"].map((id) => ({ ...learner, id })));
+    await route.fulfill({ json: status });
+  });
+  await visit(page, "cluster");
+  await page.getByText("3 of 6").waitFor();
+  await page.getByText(/^Transactor \d$/).waitFor();
+  assert.equal(await page.getByText("Commits are impossible.").count(), 0);
+  await page.unrouteAll({ behavior: "wait" });
+});
+
+test("once a server rejects its clients for lack of a majority, the cluster screen warns, and later recovers", async () => {
+  const cluster = await startServer("--nodes", "3", "--set", "peer-server.auth.stale_after_ms=10000");
+  const { members } = JSON.parse(await cluster.annals("status", "--format", "json"));
+  const page = await open(cluster);
+  await visit(page, "cluster");
+  const [leader, warning] = [page.getByText(/^Transactor \d$/), page.getByText("Commits are impossible.")];
+  await leader.waitFor();
+  try {
+    for (const { pid } of members) process.kill(pid, "SIGSTOP");
+    await page.getByText("This server has no contact with a majority of the transactors.").waitFor();
+    assert.deepEqual([await warning.count(), await leader.count()], [1, 0]);
+  } finally {
+    for (const { pid } of members) process.kill(pid, "SIGCONT");
+  }
+  await leader.waitFor();
+  await warning.waitFor({ state: "detached" });
+});

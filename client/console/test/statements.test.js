@@ -47,6 +47,16 @@ test("the notice of a commit does not stay above its Revert or the next draft", 
   assert.equal(await page.locator(".notice.success").count(), 0);
 });
 
+test("the screens after a commit have its effect, even before the next poll", async () => {
+  await server.create("own", NOTES, "[{:note/rank 1}]");
+  const page = await open(server);
+  await visit(page, "transact", { db: "own", data: "[{:note/rank 2}]" });
+  await page.route("**/databases/own?*", () => {});
+  await commit(page);
+  await visit(page, "data", { db: "own", table: "note" });
+  assert.equal((await cells(page, "Rows")).length, 2);
+});
+
 test("an option runs the edited query, and the rows of an earlier one cannot be downloaded", async () => {
   const db = "edited";
   await server.create(db, NOTES, '[{:db/id 1 :note/text "a" :note/rank 1}]', "[{:db/id 1 :note/rank 2}]");

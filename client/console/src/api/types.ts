@@ -64,6 +64,7 @@ export interface Process {
   version: string | null;
   lag: number | null;
   role?: string | null;
+  voter?: boolean | null;
   log_lag?: number | null;
 }
 

@@ -3,6 +3,7 @@ import {
   autocompletion,
   closeBrackets,
   closeBracketsKeymap,
+  currentCompletions,
   moveCompletionSelection,
 } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
@@ -76,9 +77,14 @@ export default function CodeMirror(props: EditorProps) {
   return <div ref={host} />;
 }
 
-/** No completion is selected at first, so that Enter starts a new line. Tab then takes the first one. */
+/**
+ * No completion is selected at first, so that Enter starts a new line. Tab then takes the first one. A list that has
+ * just opened ignores keys, and Tab must not leave the editor then.
+ */
 const acceptBestCompletion = (editor: EditorView): boolean =>
-  acceptCompletion(editor) || (moveCompletionSelection(true)(editor) && acceptCompletion(editor));
+  acceptCompletion(editor) ||
+  (moveCompletionSelection(true)(editor) && acceptCompletion(editor)) ||
+  currentCompletions(editor.state).length > 0;
 
 function diagnostics(text: string, error: Error | undefined): Diagnostic[] {
   if (!(error instanceof Problem)) return [];

@@ -14,8 +14,8 @@ export interface Database {
   keepsHistory: boolean;
   /** The latest schema. Reads of the past use it too, because its names and types apply to all times. */
   schema: Schema;
-  /** Reads the latest t and the schema again, after a commit. */
-  refresh: () => void;
+  /** Moves the present to a commit of this tab at once, and reads the latest t and the schema again. */
+  refresh: (committedT: number) => void;
 }
 
 const POLL_INTERVAL_MS = 1000;
@@ -46,25 +46,31 @@ export function useRead<T>(key: string, read: (reader: Reader, schema: Schema) =
 
 /** Follows the latest t of a database. Without `t`, that is also the selected time. */
 export function useOpenDatabase(name: string | undefined, t: number | undefined): Loaded<Database | undefined> {
-  const [commits, setCommits] = useState(0);
+  const [own, setOwn] = useState({ commits: 0, incarnation: "", t: 0 });
+  const { commits } = own;
   const cache = useRef<{ of: string; t: number; time: number; schema: Schema }>(undefined);
   const poll = async (signal: AbortSignal) => {
     if (name === undefined) return undefined;
     const info = await request<DatabaseInfo>(`${databasePath(name)}?timeout_ms=3000`, { signal, isProbe: true });
     const [of, last] = [`${info.incarnation} ${commits}`, cache.current];
     const isFresh = last?.of === of && (last.t === info.t || performance.now() - last.time < SCHEMA_MAX_AGE_MS);
-    if (isFresh) return { ...info, schema: last.schema };
+    if (isFresh) return { ...info, commits, schema: last.schema };
     const schema = await loadSchema(new Reader({ ...info, isLive: true }, signal));
     cache.current = { of, t: info.t, time: performance.now(), schema };
-    return { ...info, schema };
+    return { ...info, commits, schema };
   };
   const loaded = useLoad(name ?? "", poll, useTicks(POLL_INTERVAL_MS) + commits);
-  const { incarnation, t: latestT = 0, keep_history, schema } = (loaded.isLoading ? undefined : loaded.data) ?? {};
+  const polled = loaded.isLoading ? undefined : loaded.data;
+  const { incarnation, t: polledT = 0, keep_history, schema } = polled ?? {};
+  // Otherwise a form would start from the values before the commit, and conflict with it.
+  const predatesCommit = incarnation === own.incarnation && polled?.commits !== commits;
+  const latestT = predatesCommit ? Math.max(polledT, own.t) : polledT;
   const data = useMemo(() => {
     if (name === undefined || incarnation === undefined || !schema) return undefined;
     const latest = { name, incarnation, t: latestT, isLive: true };
     const snapshot = t === undefined || !keep_history ? latest : { ...latest, t: Math.min(t, latestT), isLive: false };
-    return { snapshot, latest, keepsHistory: !!keep_history, schema, refresh: () => setCommits((last) => last + 1) };
+    const refresh = (t: number) => setOwn((last) => ({ commits: last.commits + 1, incarnation, t }));
+    return { snapshot, latest, keepsHistory: !!keep_history, schema, refresh };
   }, [name, incarnation, latestT, keep_history, schema, t]);
   return { ...loaded, data };
 }

@@ -75,7 +75,9 @@ fn transactor(member: &v1::ProcessStatus) -> Fields {
         v1::ProcessRole::Peer | v1::ProcessRole::Unspecified => Edn::nil(),
     };
     let mut fields = process(member);
-    fields.extend([("role", role), ("log_lag", or_nil(member.log_lag.map(count)))]);
+    // A member without an id is only an endpoint in the settings of this server.
+    let voter = or_nil((!member.id.is_empty()).then(|| Edn::bool(member.voter)));
+    fields.extend([("role", role), ("voter", voter), ("log_lag", or_nil(member.log_lag.map(count)))]);
     fields
 }
 

@@ -75,10 +75,10 @@ function Outage({ cause }: { cause?: string }) {
 /** Why nothing can be committed. A transactor that is cut off can still report itself as the leader. */
 function outageOf({ leader, transactors }: Status): string | undefined {
   if (transactors.length === 0) return undefined;
-  const voters = transactors.filter(({ role }) => role !== "learner");
+  const voters = transactors.filter(({ voter }) => voter !== false);
   const [reachable, majority] = [voters.filter(({ reachable }) => reachable), Math.floor(voters.length / 2) + 1];
   if (reachable.length < majority) {
-    return `A commit needs ${majority} of the ${plural(voters.length, "transactor")}, and ${reachable.length} can be reached.`;
+    return `A commit needs ${majority} of the ${plural(voters.length, "voting transactor")}, and ${reachable.length} can be reached.`;
   }
   return reachable.some(({ id }) => id === leader) ? undefined : "No leader can be reached.";
 }

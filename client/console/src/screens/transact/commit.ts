@@ -60,8 +60,9 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
     setState({ isBusy: true });
     try {
       const path = `${pathOf(latest, "transact")}&omit_datoms`;
-      setState({ isBusy: false, report: await transact(path, { data: text, transaction }, id, isResent) });
-      refresh();
+      const report = await transact(path, { data: text, transaction }, id, isResent);
+      setState({ isBusy: false, report });
+      refresh(report.t);
       if (notify.current) remember(undefined);
       notify.current?.(text);
     } catch (error) {
