@@ -62,6 +62,9 @@ const TRANSACTIONS: &[&str] = &[
     r#"[[:db/retractEntity [:doc/id 2]]]"#,
 ];
 
+/// The bits of a mark other than its time, which is public and differs between the commits of the twins.
+const MARK_WITHOUT_TIME: u64 = (1 << 20) - 1;
+
 /// Loads the same even documents into every twin, and different odd ones. Returns the entity id of document 1.
 async fn load(admin: &Client, name: &str, twin: u64) -> String {
     admin.create_database(name, v1::DatabaseOptions::default(), false).await.expect("a new database");
@@ -125,7 +128,10 @@ impl Transcript<'_> {
         while let Some(message) = messages.message().await.transpose() {
             self.note(message.map(|mut response| {
                 match response.message.as_mut().expect("a message") {
-                    Message::Header(header) => header.cursor_id.clear(),
+                    Message::Header(header) => {
+                        header.cursor_id.clear();
+                        header.mark &= MARK_WITHOUT_TIME;
+                    }
                     Message::Chunk(chunk) => chunk.resume_token = chunk.resume_token.len().to_string().into(),
                     Message::Trailer(trailer) => trailer.elapsed_us = 0,
                 }
@@ -197,7 +203,11 @@ impl Transcript<'_> {
             let tx_data = text.replace("HIDDEN", &self.hidden);
             let database = Some(self.with(&tx_data));
             let speculate = v1::SpeculateRequest { database, ..Default::default() };
-            self.note(user.reads(0).speculate(user.request(speculate)).await);
+            let mut speculated = user.reads(0).speculate(user.request(speculate)).await;
+            if let Ok(response) = &mut speculated {
+                response.get_mut().mark &= MARK_WITHOUT_TIME;
+            }
+            self.note(speculated);
             let (database, tx_id) = (self.name.to_owned(), vec![id; 16].into());
             let request =
                 user.request(v1::TransactRequest { database, tx_id, tx_data, ..Default::default() });
@@ -206,8 +216,8 @@ impl Transcript<'_> {
                 let mut report = response.into_inner().report.expect("a report");
                 // The first datom has the time of the transaction.
                 let datoms = rows_of(&report.datoms.take().expect("datoms")).split_off(1);
-                assert_eq!(report.mark, report.instant_ms.cast_unsigned() << 20, "a mark has only the time");
-                Response::new((v1::TransactionReport { instant_ms: 0, mark: 0, ..report }, datoms))
+                report.mark &= MARK_WITHOUT_TIME;
+                Response::new((v1::TransactionReport { instant_ms: 0, ..report }, datoms))
             }));
         }
     }
