@@ -41,7 +41,10 @@ impl Live {
             "subscribe" => drop(self.sources.insert(name, self.subscribe(request))),
             "unsubscribe" => drop(self.sources.remove(&name)),
             "follow" => {
-                let log = client.follow(db, request["after_t"].as_u64(), &Read::default()).await?;
+                let log = match request["position"].as_str() {
+                    Some(position) => client.follow_from(db, position, &Read::default()).await?,
+                    None => client.follow(db, request["after_t"].as_u64(), &Read::default()).await?,
+                };
                 self.sources.insert(name, Source::Log(log));
             }
             "submit" => return self.submit(items(&request["transactions"])).await,
@@ -104,7 +107,8 @@ impl Source {
             }),
             Source::Log(log) => {
                 let transaction = log.next().await?;
-                json!({"t": transaction.t, "datoms": to_json(&Edn::vector(transaction.datoms))})
+                let datoms = to_json(&Edn::vector(transaction.datoms));
+                json!({"t": transaction.t, "position": transaction.position, "datoms": datoms})
             }
         })
     }

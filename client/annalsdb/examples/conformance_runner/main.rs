@@ -14,7 +14,7 @@ use std::time::Duration;
 use annalsdb::v1::time_point::Point;
 use annalsdb::v1::{self, DatomsMode, IndexKind};
 use annalsdb::{
-    Bearer, Client, Code, Config, Error, Node, Outcome, Profile, Read, Report, Result, Results,
+    Bearer, Client, Code, Config, Error, Node, Outcome, Profile, Read, ReadLevel, Report, Result, Results,
     StreamOptions, TxId, With,
 };
 use serde_json::{Map, Value, json};
@@ -235,6 +235,10 @@ async fn connect(request: &Value) -> Result<Client> {
         (_, _, Some(file)) => Client::with_bearer(&profile()?, bearer_in(file.to_owned())),
         _ => Config::thin(profile()?).connect().await,
     }?;
+    let client = match field("read_level") {
+        Some("session") => client.with_read_level(ReadLevel::Session),
+        _ => client,
+    };
     Ok(if request["route_by_database"] == true { client.route_by_database() } else { client })
 }
 
