@@ -2,8 +2,9 @@
 //!
 //! Every read is a [`Job`]. It waits in `admission` for a worker thread. While it runs, the query engine reports to it
 //! as its [`Governor`], and it then waits for its turn on a core (`cpu`) or for a share of the budget (`memory`).
-//! `fetches` supervises its waits for a remote store. A job that exceeds a limit is stopped through its cancellation flag, with a reason that names the setting. The scheduler
-//! has no task of its own. docs/overload.md describes the policies.
+//! `fetches` supervises its waits for a remote store. A job that exceeds a limit is stopped through its cancellation flag,
+//! with a reason that names the setting. The scheduler has no task of its own.
+//! docs/overload.md describes the policies.
 
 mod admission;
 mod cores;

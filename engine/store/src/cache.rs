@@ -37,7 +37,7 @@ pub use waiting::{FetchStatus, Supervised, Waiter};
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
 /// The most segments that are fetched ahead at once from a bucket, a web server or other nodes.
-const REMOTE_THREADS: usize = 64;
+pub(crate) const REMOTE_THREADS: usize = 64;
 /// The same for a member's directory, which may be on a network volume.
 const LOCAL_THREADS: usize = 8;
 /// The size of the memory cache divided by this is that of the stored bytes that are kept for repairs.
@@ -52,11 +52,13 @@ pub struct Caches {
     pub memory_bytes: u64,
     /// the local disk cache of remote segments, in their stored form
     pub disk: Option<DiskCache>,
+    /// the most threads that fetch remote segments
+    pub fetch_threads: usize,
 }
 
 impl Default for Caches {
     fn default() -> Self {
-        Self { memory_bytes: DEFAULT_CACHE_BYTES, disk: None }
+        Self { memory_bytes: DEFAULT_CACHE_BYTES, disk: None, fetch_threads: REMOTE_THREADS }
     }
 }
 
@@ -142,7 +144,7 @@ impl CachedPort {
         all.push(Arc::downgrade(&shelf));
         let threads = match is_near {
             true => usize::from(shelf.others.is_some()) * LOCAL_THREADS,
-            false => REMOTE_THREADS,
+            false => caches.fetch_threads,
         };
         let fetcher = Fetcher::new(shelf.clone(), shelf.cache.clone(), threads);
         Ok(CachedPort { shelf, fetcher })

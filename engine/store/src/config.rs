@@ -8,12 +8,16 @@ use std::sync::LazyLock;
 use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer};
 
-use crate::cache::{Caches, DiskCache};
+use crate::cache::{Caches, DiskCache, REMOTE_THREADS};
 
 /// The default cache size is the process's memory limit divided by this.
 const SHARE: u64 = 4;
 /// A smaller cache would repeatedly reread the inner nodes of a large database.
 const LEAST_BYTES: u64 = 64 << 20;
+/// A process has one fetch thread for this much of its memory limit. With its connection and its download, each takes up
+/// to 2 MiB that no cache accounts for, and a backlog uses all of them.
+const LIMIT_BYTES_PER_FETCH: u64 = 8 << 20;
+const MIN_FETCH_THREADS: u64 = 8;
 
 /// The `[memory]` section.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -64,7 +68,9 @@ impl CacheConfig {
         let folder = self.folder.as_deref().unwrap_or(Path::new("cache"));
         let disk = self.disk.filter(|disk| disk.as_u64() > 0);
         let disk = disk.map(|disk| DiskCache { folder: base.join(folder), bytes: disk.as_u64() });
-        Caches { memory_bytes, disk }
+        let fetch_threads =
+            (limit_bytes / LIMIT_BYTES_PER_FETCH).clamp(MIN_FETCH_THREADS, REMOTE_THREADS as u64);
+        Caches { memory_bytes, disk, fetch_threads: fetch_threads as usize }
     }
 }
 
@@ -140,6 +146,12 @@ mod tests {
         assert!(defaults.memory_bytes >= LEAST_BYTES && defaults.disk.is_none());
         assert!(read("memory = \"10MBB\"").is_err());
         assert!(read("memroy = 1").is_err());
+    }
+
+    #[test]
+    fn a_small_memory_limit_allows_fewer_fetches() {
+        let threads = |mib: u64| CacheConfig::default().caches_within(Path::new(""), mib << 20).fetch_threads;
+        assert_eq!([1, 160, 512, 65_536].map(threads), [8, 20, 64, 64]);
     }
 
     #[test]

@@ -98,7 +98,7 @@ pub async fn run(
 pub async fn standalone_index(location: &Location, name: &str) -> Result<Option<StoredIndex>, Error> {
     let (url, name) = (location.url(), name.to_owned());
     blocking(move || {
-        let caches = Caches { memory_bytes: CACHE_BYTES, disk: None };
+        let caches = Caches { memory_bytes: CACHE_BYTES, ..Caches::default() };
         let Some(store) = Standalone::open(&url, &Config { caches, ..Config::default() })? else {
             return Ok(None);
         };
@@ -219,7 +219,7 @@ fn rebuild(old: State, fetch: Arc<RemoteSegments>) -> Result<Reindexed, Error> {
     // Scans must read the indexes themselves, not columns that were cached from another index.
     annals_db::limit_column_caches(0);
     let scratch =
-        Store::own_with(directory.path(), fetch, &Caches { memory_bytes: CACHE_BYTES, disk: None })?;
+        Store::own_with(directory.path(), fetch, &Caches { memory_bytes: CACHE_BYTES, ..Caches::default() })?;
     // The old indexes are read first, because the source may replace and collect them during a long rebuild.
     let before = open(old.root, scratch.port()).and_then(|db| apply(db, &old.tail));
     let digests = Contents::ALL.map(|contents| contents.digest(before.as_ref().map_err(Error::clone)?));

@@ -100,7 +100,7 @@ impl<'a> Target<'a> {
             })?,
         };
         let scratch = Arc::new(TemporaryFile::new(!is_remote)?);
-        let caches = Caches { memory_bytes: CACHE_BYTES, disk: None };
+        let caches = Caches { memory_bytes: CACHE_BYTES, ..Caches::default() };
         let port = Arc::new(CachedPort::fetched(after(scratch.clone(), stored), &caches)?);
         Ok((block_in_place(|| Base::open(root, port))?, scratch, evaluation))
     }

@@ -166,7 +166,7 @@ fn warming_is_bounded_by_the_cache_and_in_time() {
     let cluster = Cluster::new();
     let all = HotList::of(leaves_of(cluster.db.base().unwrap()).copied());
     let weights = cluster.store.port.get(&all.0).unwrap().into_iter().map(|leaf| leaf.weight() as u64);
-    let small = cluster.port(&Caches { memory_bytes: weights.sum::<u64>() / 4, disk: None });
+    let small = cluster.port(&Caches { memory_bytes: weights.sum::<u64>() / 4, ..Caches::default() });
     let base = cluster.open(&small);
     assert!((1..all.0.len()).contains(&cluster.fetches(|| Warmer::new(small).warm(&all, || vec![base]))));
 
@@ -180,7 +180,7 @@ fn excised_data_leaves_the_disk_cache_also_if_another_database_wrote_it() {
     let mut cluster = Cluster::new();
     let folder = cluster.directory.path().join("cache");
     let disk = DiskCache { folder: folder.clone(), bytes: 1 << 30 };
-    let caches = Caches { disk: Some(disk), memory_bytes: 1 };
+    let caches = Caches { disk: Some(disk), memory_bytes: 1, ..Caches::default() };
     let port = cluster.port(&caches);
     let cached = |base: &Base| {
         Vec::from_iter(leaves_of(base).filter(|leaf| folder.join(leaf.to_hex()).exists()).copied())

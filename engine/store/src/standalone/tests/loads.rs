@@ -39,7 +39,8 @@ struct Prepared(Base, Arc<Segments>);
 impl Prepared {
     fn after(files: &Arc<Memory>) -> Prepared {
         let (root, stored) = base_of_load(&mut process(files).log("shop").unwrap()).unwrap();
-        let (segments, caches) = (Arc::<Segments>::default(), Caches { memory_bytes: 1 << 20, disk: None });
+        let (segments, caches) =
+            (Arc::<Segments>::default(), Caches { memory_bytes: 1 << 20, ..Caches::default() });
         let new = segments.clone();
         let fetch = move |names: &[[u8; 32]]| {
             let one = |name: &[u8; 32]| match new.0.lock().unwrap().get(&Hash(*name)) {
