@@ -53,6 +53,7 @@ fn peer(group: Group, transactors: Vec<String>) -> Peer {
         tasks: Tasks::default(),
         task: Arc::default(),
         stores: None,
+        confirmations: Arc::default(),
     }
 }
 
