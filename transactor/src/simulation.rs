@@ -77,7 +77,7 @@ fn check_seed(seed: u64) -> Outcome {
 
 #[test]
 fn a_seed_repeats_its_run() {
-    for seed in 0..4 {
+    for seed in seeds(0..4) {
         let run = || world::run(seed, engine_of(seed), None);
         let (first, second) = (run(), run());
         assert_eq!(first.story, second.story, "seed {seed}");
@@ -102,19 +102,22 @@ fn planted_faults_are_found() {
 }
 
 #[test]
-fn planted_faults_are_found_in_reads_indexes_and_excisions() {
+fn planted_faults_are_found_in_confirmations() {
+    let found = [Planted::UnannouncedCommit, Planted::UnconfirmedLeader]
+        .map(|planted| first_seed_that_finds(planted, Toy, |broken| broken.starts_with(READS)));
+    assert!(found.iter().all(Option::is_some), "{found:?}");
+}
+
+#[test]
+fn planted_faults_are_found_with_the_real_engine() {
     let found = [
-        (Planted::UnconfirmedLeader, Toy, READS),
-        (Planted::UnannouncedCommit, Toy, READS),
-        (Planted::UnappliedReadIndex, Real, READS),
-        (Planted::IgnoredExcision, Real, READS),
-        (Planted::StaleIndex, Real, CONTENTS),
-        (Planted::UnindexedExcision, Real, EXCISIONS),
-        (Planted::RetainedFrames, Real, EXCISIONS),
+        (Planted::UnappliedReadIndex, READS),
+        (Planted::IgnoredExcision, READS),
+        (Planted::StaleIndex, CONTENTS),
+        (Planted::UnindexedExcision, EXCISIONS),
+        (Planted::RetainedFrames, EXCISIONS),
     ]
-    .map(|(planted, kind, invariant)| {
-        first_seed_that_finds(planted, kind, |broken| broken.starts_with(invariant))
-    });
+    .map(|(planted, invariant)| first_seed_that_finds(planted, Real, |broken| broken.starts_with(invariant)));
     assert!(found.iter().all(Option::is_some), "{found:?}");
 }
 

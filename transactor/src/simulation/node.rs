@@ -81,6 +81,7 @@ pub(super) struct Node {
     pub(super) group: GroupMember<Tested>,
     net: Net,
     planted: Option<Planted>,
+    attesting: tokio::sync::Mutex<()>,
 }
 
 impl Node {
@@ -126,7 +127,7 @@ impl Node {
         tokio::spawn(HealthMonitor::new(group.clone()).run());
         tokio::spawn(indexer::run(group.clone(), INDEX));
         tokio::spawn(maintain(group.clone()));
-        Ok(Self { id, raft, group, net, planted })
+        Ok(Self { id, raft, group, net, planted, attesting: Default::default() })
     }
 
     /// Stops as a member does that is told to: hands leadership over, finishes, leaves.
@@ -177,14 +178,25 @@ impl Node {
         self.group.update_access(changes, &[]).await.map(drop)
     }
 
+    /// Responds to one request at a time, as on the stream of a peer server. Concurrent ones would wake in random order.
+    pub(super) async fn attest(&self, database: String) -> Result<v1::ConfirmResponse, Error> {
+        let _turn = self.attesting.lock().await;
+        self.group.attest(&[database]).await
+    }
+
     /// Reads a value that includes `confirmed_t`, or else everything acknowledged before the call.
     pub(super) async fn read(&self, db: Incarnation, confirmed_t: Option<u64>) -> Result<Contents, Error> {
         if confirmed_t.is_none() && self.planted != Some(Planted::LocalRead) {
             self.confirm().await?;
         }
         let slot = self.group.committed().get(db).ok_or_else(|| Error::new(Code::DbNotFound, "not here"))?;
-        if let Some(t) = confirmed_t {
-            self.group.reach(&slot, t, CALL_TIME).await?;
+        // This polls, because the slot's watch channel would wake several reads in random order.
+        let deadline = Instant::now() + CALL_TIME;
+        while confirmed_t.is_some_and(|t| slot.t() < t) {
+            if Instant::now() >= deadline {
+                return Err(Error::new(Code::BasisNotReached, "this member is behind"));
+            }
+            sleep(Duration::from_millis(1)).await;
         }
         slot.readable()?;
         // After a snapshot the value is that of its root, which may be ahead of what is applied.

@@ -19,7 +19,7 @@ pub(super) enum Planted {
     ForgottenVote,
     /// A linearizable read asks nobody.
     LocalRead,
-    /// A linearizable read trusts the first member that claims to lead, without a majority.
+    /// A linearizable read trusts the last member that claims to lead, without a majority.
     UnconfirmedLeader,
     /// A leader confirms reads before it has applied the commits that its followers know.
     UnannouncedCommit,

@@ -42,9 +42,7 @@ impl Clients {
 
     /// The latest t of a database, or `None` if the responses do not make a quorum.
     async fn ask_quorum(&self, db: Incarnation, rng: &mut fastrand::Rng) -> Option<u64> {
-        let ask = |id| {
-            self.net.call(CLIENTS, id, move |node| async move { node.group.attest(&[name_of(db)]).await })
-        };
+        let ask = |id| self.net.call(CLIENTS, id, move |node| async move { node.attest(name_of(db)).await });
         let mut asked = self.members.clone();
         asked.retain(|_| rng.u32(..SKIP_ONE_IN) > 0);
         let (mut pending, mut responses) =
@@ -52,7 +50,8 @@ impl Clients {
         while let Some(response) = pending.next().await {
             responses.extend(response.and_then(Result::ok));
             let leader = match self.scenario.planted {
-                Some(Planted::UnconfirmedLeader) => responses.iter().position(|it| !it.voters.is_empty()),
+                Some(Planted::UnconfirmedLeader) if !pending.is_empty() => None,
+                Some(Planted::UnconfirmedLeader) => responses.iter().rposition(|it| !it.voters.is_empty()),
                 _ => quorum_of(&responses).map(|quorum| quorum[0]),
             };
             if let Some(leader) = leader {
