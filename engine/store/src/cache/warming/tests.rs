@@ -8,6 +8,7 @@ use annals_db::{Batch, Columns, Db, Incarnation, Keyword, Options, Range, ValueR
 use annals_db::{in_series, to_the_end};
 
 use super::*;
+use crate::cache::fetcher::Source;
 use crate::remote_segments::Name;
 use crate::tests::{INCARNATION, SCHEMA, indexed, store, texts, with};
 use crate::{Caches, DiskCache, open_root};
