@@ -142,7 +142,11 @@ fn a_name_can_be_deleted_and_created_again() {
     let mut log = store.log("shop").unwrap();
     assert_eq!([(); 2].map(|()| log.delete().unwrap()), [true, false]);
     store.collect(Some(Duration::ZERO), false).unwrap();
-    assert_eq!(files(dir.path()).len(), 5, "the format, a root without a database, and the catalog");
+    assert_eq!(
+        files(dir.path()).len(),
+        6,
+        "the format, a root without a database, and the catalog with its hint"
+    );
 
     let options = Options { keep_history: false, ..Options::default() };
     assert!(log.create(options).unwrap());
@@ -185,7 +189,7 @@ fn readers_of_a_replaced_root_have_a_grace_period() {
     let planned = store.collect(Some(Duration::ZERO), true).unwrap();
     assert!(planned.removed > 0 && files(dir.path()) == before);
     assert_eq!(store.collect(Some(Duration::ZERO), false).unwrap(), planned);
-    assert_eq!(files(dir.path()).len() as u64, planned.kept + 5);
+    assert_eq!(files(dir.path()).len() as u64, planned.kept + 6);
     assert_eq!(late.head().unwrap().db.log(T(1), T(3), 9).unwrap_err().code(), Code::SegmentUnavailable);
     let mut late = late;
     late.refresh().unwrap();
