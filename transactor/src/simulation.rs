@@ -77,7 +77,7 @@ fn check_seed(seed: u64) -> Outcome {
 
 #[test]
 fn a_seed_repeats_its_run() {
-    for seed in seeds(0..4) {
+    for seed in 0..4 {
         let run = || world::run(seed, engine_of(seed), None);
         let (first, second) = (run(), run());
         assert_eq!(first.story, second.story, "seed {seed}");
