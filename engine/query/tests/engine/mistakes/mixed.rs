@@ -226,6 +226,7 @@ fn a_default_groups_and_sorts_with_the_values_that_it_stands_in_for() {
         ("(count-distinct ?v)", "[(get-else $ ?o :order/status :status/paid) ?v]", "2"),
         ("(count-distinct ?v)", "[(get-else $ ?o :order/status :none) ?v]", "3"),
         ("(count-distinct ?v)", "[(get-else $ ?o :order/price 9) ?v]", "3"),
+        ("?v", "[?o :order/price ?p] [(and ?p 1) ?v]", "1"),
         ("(count-distinct ?v)", "[?o :order/price ?p] [(if (> ?p 10) 3 ?p) ?v]", "2"),
         (
             "(min ?v)",

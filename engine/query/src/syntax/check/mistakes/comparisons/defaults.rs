@@ -50,6 +50,10 @@ impl<'q> Checker<'_, 'q> {
                 vec![3],
             ));
         }
+        // Its other arguments are tests, and not values that the last one stands in for.
+        if call.function.name() == "and" {
+            return None;
+        }
         let positions = chosen_arguments(call.function, call.args.len());
         let kind =
             |at: &usize| if let Arg::Var(var) = call.args[*at] { Some(site.scope.copy(var)) } else { None };
