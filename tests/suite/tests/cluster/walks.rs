@@ -1,6 +1,6 @@
 //! Index scans and filtered results, paged with unary calls that alternate between two peers; entities and counts.
 
-use annals_client::{Client, Edn, Read, Row, Walk};
+use annals_client::{Client, Edn, Read, ReadLevel, Row, Walk};
 use annals_suite::harness::Folder;
 use annals_wire::v1;
 use annals_wire::v1::read_chunk_request::Request as Asked;
@@ -98,6 +98,8 @@ async fn counts_and_entities(client: &Client, filtered: &Read) {
         filters: vec!["(f/even? ?a ?v)".to_owned(); 16],
         ..Read::default()
     };
+    // A linearizable read could spend this time on its confirmation.
+    let client = client.with_read_level(ReadLevel::Session);
     let refused = client.db_stats(DATABASE, &late).await.expect_err("sixteen filters take longer than this");
     assert_eq!(refused.code(), annals_client::Code::DeadlineExceeded);
 }
