@@ -118,7 +118,7 @@ impl Disk {
         self.lock().hung = hung;
     }
 
-    /// Reads for the state machine hang, or continue. Replication goes on, so followers can apply an entry first.
+    /// Blocks or unblocks reads for the state machine. Replication continues, so followers can apply an entry first.
     pub(super) fn set_stalled(&self, stalled: bool) {
         self.lock().stalled = stalled;
     }

@@ -19,7 +19,7 @@ use super::history::Book;
 type Invariant = (&'static str, fn(&Book) -> Result<(), String>);
 
 pub(super) const READS: &str =
-    "no linearizable read is stale or wrong, and no refusal tells of what is not committed";
+    "no linearizable read is stale or wrong, and no rejection reveals uncommitted data";
 pub(super) const CONTENTS: &str = "members, subscribers and indexes have the contents of the model";
 pub(super) const EXCISIONS: &str = "excised data leaves every member";
 

@@ -51,7 +51,7 @@ pub(crate) fn members(collection: &Datum) -> Datum {
 }
 
 /// Whether `datum` is the entity `name` as a pull returns it: its id as a long, or a map with that id. The ids of attributes
-/// are too small to be told from other numbers.
+/// are too small to distinguish from other numbers.
 fn is_pulled(db: &Db, name: &Keyword, datum: &Datum) -> Result<bool, Error> {
     let id = match datum {
         Datum::Value(Value::Long(_)) => Some(datum.clone()),
