@@ -66,6 +66,11 @@ impl Schema {
         self.names.ident(e)
     }
 
+    /// The current idents, in arbitrary order. O(idents).
+    pub fn idents(&self) -> impl Iterator<Item = &Keyword> {
+        self.names.newest().map(|(_, ident)| ident)
+    }
+
     /// The former idents that still resolve, in arbitrary order. O(idents).
     pub fn former_idents(&self) -> impl Iterator<Item = (&Keyword, EntityId)> {
         self.names.former()

@@ -62,7 +62,7 @@ codes! {
             "Run `annals tx status ID`, or resend the same bytes with the same transaction id. The transaction is applied at most once.";
         Unreachable => "UNREACHABLE",
             "No server responded at any known address.",
-            "Check the addresses, the network and the certificates. The request was not executed.";
+            "Check the addresses, the network and the certificates. The request was not executed. Without a majority of the transactors, only the read level `session` can read possibly stale data.";
         NotReady => "NOT_READY",
             "The server is starting and cannot serve requests yet.",
             "Wait until its `/readyz` endpoint reports that it is ready, or use another server.";
@@ -267,7 +267,7 @@ codes! {
             "Write a value of the expected type, as the hint shows.";
         UnjoinedVariable => "UNJOINED_VARIABLE",
             "A variable or a clause is not joined with the rest of its query, so it would match anything.",
-            "Correct the spelling, or list the variable in the enclosing `or-join` or `not-join`. For a value that is not needed, write `_` or a name that starts with `?_`.";
+            "Correct the spelling, list the variable in the enclosing `or-join` or `not-join`, or pass it to the subquery. For a value that is not needed, write `_` or a name that starts with `?_`.";
         InvalidAggregate => "INVALID_AGGREGATE",
             "An aggregate is unknown or has the wrong arguments.",
             "Use one of the aggregates listed in docs/query-functions.md.";
@@ -498,6 +498,6 @@ codes! {
             "Limit the recursion depth.";
         DiskFull => "DISK_FULL",
             "The disk of a server is full.",
-            "Free some disk space. Reads continue to work in the meantime.";
+            "Free some disk space. In the meantime, reads at the level `session` continue to work.";
     }
 }

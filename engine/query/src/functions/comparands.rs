@@ -12,7 +12,7 @@ use crate::values::number::Number;
 
 /// [`super::Function::Resolve`]: `datum` with the id of each entity that it, one of its elements or one of its keys
 /// identifies. If `other` is given, that applies only if it is a reference. If `other` is a set or a map, the result is
-/// the key by which that has `datum`.
+/// the key by which that has `datum`, or each element of the set `datum`.
 ///
 /// # Errors
 /// Store errors.
@@ -67,6 +67,14 @@ fn is_pulled(db: &Db, name: &Keyword, datum: &Datum) -> Result<bool, Error> {
 
 /// The form of `key` that `collection` has: an entity as its id or its ident, or a number of another type.
 fn key_in(db: &Db, key: &Datum, collection: &Datum) -> Result<Datum, Error> {
+    if let Datum::Set(items) = key
+        && find(collection, key)?.is_none()
+    {
+        let element = |item: &Datum| {
+            if item.value().is_some() { key_in(db, item, collection) } else { Ok(item.clone()) }
+        };
+        return Ok(Datum::set(items.iter().map(element).collect::<Result<_, _>>()?));
+    }
     let Datum::Value(value) = key else {
         return Ok(if *key == Datum::Nil {
             Value::Symbol(Symbol::new("annals/nil")).into()

@@ -242,3 +242,45 @@ fn a_default_groups_and_sorts_with_the_values_that_it_stands_in_for() {
         );
     }
 }
+
+#[test]
+fn whole_sets_match_their_elements_by_meaning() {
+    let cases = [
+        ("[(empty? (clojure.set/intersection ?all #{:status/paid}))]", "[2]"),
+        ("[(empty? (clojure.set/intersection #{:status/paid} ?all))]", "[2]"),
+        ("[(empty? (clojure.set/difference ?all #{:status/paid}))]", "[1 3]"),
+        ("[(empty? (disj ?all :status/paid))]", "[1 3]"),
+        ("[(= (count (clojure.set/union ?all #{:status/paid})) 1)]", "[1 3]"),
+        ("(not [(clojure.set/subset? ?all #{:status/paid})])", "[2]"),
+        ("[(clojure.set/superset? #{:status/paid :none} ?all)]", "[1 3]"),
+        ("[(!= ?all #{:status/paid})]", "[2]"),
+        ("[?o :order/price ?p] [(clojure.set/subset? (hash-set ?p) #{9 3})]", "[2 3]"),
+    ];
+    assert_after("[?o :order/status ?s] [(hash-set ?s) ?all]", &cases);
+    let among = "[?o :order/status ?s] [(clojure.set/subset? (hash-set ?s) ?allowed)]";
+    assert_orders(&shop(), &[("?allowed", among, "#{:status/paid}", "[1 3]")]);
+}
+
+#[test]
+fn a_misspelled_ident_is_rejected_next_to_a_value_of_any_type() {
+    for clauses in [
+        "[(entity $ ?o) ?m] [(:order/status ?m) ?s] [(!= ?s :status/canceled)]",
+        "[(get-else $ ?o :order/status :none) ?s] [(!= ?s :status/canceled)]",
+        "[?o :order/status ?s] [(q [:find ?a . :in $ ?a :where [(!= ?a :status/canceled)]] $ ?s)]",
+        "[?o :order/status ?s] [(empty? (clojure.set/intersection (hash-set ?s) #{:status/canceled}))]",
+    ] {
+        let error = result_in(Dialect::Native, &shop(), &orders("", clauses), "").expect_err(clauses);
+        assert_eq!(
+            (error.code(), error.hint_text()),
+            (Code::NotAnEntity, Some("did you mean :status/cancelled?")),
+            "{clauses}"
+        );
+    }
+    let keywords = [
+        ("[(get-else $ ?o :order/status :status/none) ?s] [(= ?s :status/none)]", "[4]"),
+        ("[(entity $ ?o) ?m] [(:order/kind ?m) ?k] [(= ?k :gift)]", "[2]"),
+        ("[(entity $ ?o) ?m] [(:order/kind ?m) ?k] [(keyword? ?k)] [(!= ?k :status/new)]", "[1 2]"),
+        ("[?o _ ?v] [(= ?v :status/new)]", "[]"),
+    ];
+    assert_after("", &keywords);
+}

@@ -2,14 +2,15 @@
 //!
 //! A literal is converted or rejected. An identifier that is compared with a reference is resolved when the query runs,
 //! because databases that share a prepared query can give an ident different ids. [`operands`] has the comparisons of
-//! functions, [`collections`] and [`stored_tuples`] those of their elements, and [`mixed`] those whose types only a row
-//! reveals. [`grounds`] and [`defaults`] have the literals that a function returns.
+//! functions, [`collections`], [`sets`] and [`stored_tuples`] those of their elements, and [`mixed`] those whose types only
+//! a row reveals. [`grounds`] and [`defaults`] have the literals that a function returns.
 
 mod collections;
 mod defaults;
 mod grounds;
 mod mixed;
 mod operands;
+mod sets;
 mod stored_tuples;
 
 use annals_db::{Attribute, ValueType};
@@ -313,6 +314,7 @@ impl<'q> Checker<'_, 'q> {
             // Nil suits every use, so a test for it does not make a value of another type right.
             (_, "nil?" | "some?") => return Ok(()),
             (Function::Fulltext, _) => self.searched(call, scope),
+            (_, name) if name == "disj" || name.starts_with("clojure.set/") => self.set_operation(site),
             _ => {}
         }
         call.vars().for_each(|var| self.usages.add_open_use(var));

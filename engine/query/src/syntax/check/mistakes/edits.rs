@@ -30,7 +30,7 @@ pub(super) enum Adaptation {
     Resolve(SourceId),
     /// The same, only in the rows in which this variable is a reference.
     ResolveLike(SourceId, VarId),
-    /// [`Function::Resolve`] of a key, to its form in the collection that is the first argument.
+    /// [`Function::Resolve`] of a key or a set of keys, to their forms in the collection that is the first argument.
     KeyIn(SourceId),
     /// [`Function::convert_like`] of this variable.
     ConvertLike(VarId, Relation),
@@ -58,7 +58,7 @@ impl Edits {
             Arg::Source(_) => unreachable!("a data source is not compared"),
         };
         let message = match adaptation {
-            Adaptation::Members => format!("contains? now tests the elements of {name} if it is a vector"),
+            Adaptation::Members => format!("{name} now stands for its elements if it is a vector"),
             Adaptation::KeyIn(_) => format!("{name} now finds a key that is its ident, or an equal number"),
             Adaptation::ConvertLike(..) | Adaptation::ConvertTo(..) => {
                 format!("{name} is now converted to the type that it is compared with")

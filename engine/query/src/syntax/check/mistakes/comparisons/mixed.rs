@@ -2,17 +2,18 @@
 //! makes them compare by value ([`crate::functions::by_value`]), or converts one operand in each row.
 
 use annals_db::ValueType;
-use annals_edn::{Edn, Node};
+use annals_edn::{Edn, Keyword, Node};
 
 use super::Checker;
 use super::operands::{Site, keys};
 use crate::functions::Function;
 use crate::functions::by_value::Idents;
 use crate::functions::conversion::spelled_instant;
-use crate::syntax::ast::{Arg, Binding, VarId};
+use crate::syntax::ast::{Arg, Binding, SourceId, VarId};
 use crate::syntax::check::mistakes::conversion::{Conversion, convert};
 use crate::syntax::check::mistakes::edits::{Adaptation, sample};
 use crate::syntax::check::mistakes::types::{Relation, Types};
+use crate::syntax::check::mistakes::usage::{Expected, LiteralTest, Subject, Use};
 use crate::values::variable::VarSet;
 
 impl<'q> Checker<'_, 'q> {
@@ -143,6 +144,29 @@ impl<'q> Checker<'_, 'q> {
         {
             self.edits.adapt(self.inference.query, site.call, 1, Adaptation::KeyIn(site.source(source)));
         }
+    }
+
+    /// Requires `form`, which may meet a reference, to be an ident if it looks like one. A keyword that the query
+    /// contains twice can be its own marker, such as the default of `get-else`.
+    pub(super) fn reject_misspelled_ident(&mut self, site: Site<'_, 'q>, form: &Edn, source: SourceId) {
+        let Some(name) = form.as_keyword() else { return };
+        if self.inference.schema(source).is_none_or(|schema| schema.entid(name).is_some()) {
+            return;
+        }
+        let constants = self.inference.query.constants.iter();
+        let is_marker = constants.filter(|it| it.form.span != form.span).any(|it| it.form == *form);
+        if !is_marker && self.is_like_ident(name, source) {
+            let expected = vec![Expected::new(Use::Reference(source), Subject::Value, site.call.at.0)];
+            self.literals.push(LiteralTest { form: form.clone(), expected });
+        }
+    }
+
+    /// Whether `name` is an ident, or has the namespace of one that is not an attribute.
+    pub(super) fn is_like_ident(&self, name: &Keyword, source: SourceId) -> bool {
+        let Some(schema) = self.inference.schema(source) else { return false };
+        let is_sibling =
+            |ident: &Keyword| ident.namespace() == name.namespace() && schema.attribute_of(ident).is_none();
+        schema.entid(name).is_some() || (name.namespace().is_some() && schema.idents().any(is_sibling))
     }
 
     /// Whether a function binds `var`, and can return any type. A claim has its own rules, by which it fails closed.

@@ -34,6 +34,7 @@ pub(super) struct Target {
 
 impl<'q> Checker<'_, 'q> {
     pub(super) fn equality(&mut self, site: Site<'_, 'q>) -> Result<(), Error> {
+        self.set_equality(site);
         self.compare_neighbors(site, Relation::Equality)
     }
 
@@ -254,6 +255,14 @@ impl<'q> Checker<'_, 'q> {
             }
             types = ValueType::Ref.into();
         }
+        // The value of a variable attribute can be any keyword, and so can one whose type the query tests.
+        if target.has_some_references()
+            && target.kind.held.is_some()
+            && !target.is_lenient
+            && let Some(source) = self.likely_database(site, target)
+        {
+            self.reject_misspelled_ident(site, form, source);
+        }
         if types == Types::ANY
             || (target.has_some_references() && self.database_of(site, target, form).is_some())
         {
@@ -318,7 +327,7 @@ impl<'q> Checker<'_, 'q> {
         self.first_database().is_some()
     }
 
-    fn first_database(&self) -> Option<SourceId> {
+    pub(super) fn first_database(&self) -> Option<SourceId> {
         let mut sources = (0..self.inference.query.sources.len() as u16).map(SourceId);
         sources.find(|source| self.inference.schema(*source).is_some())
     }
