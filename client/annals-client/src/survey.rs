@@ -121,7 +121,9 @@ impl Client {
     /// `UNREACHABLE` if no peer server responds.
     pub async fn databases_of_peers(&self) -> Result<Vec<v1::DatabaseInfo>> {
         let ask = |channel, head: Request<()>| async move {
-            databases(channel).list_databases(head.map(|()| v1::ListDatabasesRequest {})).await
+            let mut request = head.map(|()| v1::ListDatabasesRequest {});
+            request.metadata_mut().insert(LINEARIZABLE, MetadataValue::from_static("false"));
+            databases(channel).list_databases(request).await
         };
         let (pool, started) = (&self.shared.peers, Instant::now());
         let answers = match pool.ask_all(ATTEMPT_TIMEOUT, ask).await {

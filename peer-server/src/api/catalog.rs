@@ -1,4 +1,4 @@
-//! The catalog of databases. Reads use this peer's copy; changes go to the transactors or to a standalone store.
+//! The catalog of databases. Changes go to the transactors or to a standalone store.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,6 @@ use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
 
-use super::writer::Writer;
 use super::{Api, position, timeout_or};
 use crate::Result;
 
@@ -56,19 +55,14 @@ impl Api {
     /// # Errors
     /// As [`Api::list_databases`]; store errors.
     pub async fn list_all_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
-        let stored = self.peer.refresh_stores(DEFAULT_TIMEOUT).await?;
-        let is_visible = |name: &str| caller.scope().includes(name);
-        let mut all: Vec<_> =
-            stored.iter().filter(|it| is_visible(&it.name)).map(|it| it.describe()).collect();
+        let mut all = self.stored_databases().await?;
         if self.peer.is_written() {
-            all.extend(self.peer.databases().describe_all(is_visible)?);
-            all.sort_by(|a, b| a.name.cmp(&b.name));
+            all.extend(self.peer.databases().describe_all(|name| caller.scope().includes(name))?);
         }
         Ok(listing(caller, all))
     }
 
-    /// Like [`Api::list_databases`], but reflects every change that was acknowledged before the call. The entries have
-    /// no hashes.
+    /// Like [`Api::list_all_databases`], but reflects every change that was acknowledged before the call.
     ///
     /// # Errors
     /// `UNREACHABLE` if no transactor responds in time.
@@ -78,14 +72,16 @@ impl Api {
         timeout_ms: u32,
     ) -> Result<v1::ListDatabasesResponse> {
         let deadline = Instant::now() + timeout_or(timeout_ms, DEFAULT_TIMEOUT);
-        let all = match self.writer() {
-            Writer::Cluster(cluster) => cluster.list_databases(deadline).await?,
-            Writer::Stores(_) => self.list_all_databases(caller).await?,
-        };
-        let is_visible = |name: &str| caller.scope().includes(name) && self.peer.selects(name);
-        let visible = all.databases.into_iter().filter(|info| is_visible(&info.name));
-        let bare = |info| v1::DatabaseInfo { lineage: Bytes::new(), root_hash: Bytes::new(), ..info };
-        Ok(v1::ListDatabasesResponse { databases: visible.map(bare).collect(), log_index: 0 })
+        let mut all = self.stored_databases().await?;
+        if self.peer.is_written() {
+            let committed = self.forward.list_databases(deadline).await?.databases;
+            all.extend(committed.into_iter().filter(|info| self.peer.selects(&info.name)));
+        }
+        Ok(listing(caller, all))
+    }
+
+    async fn stored_databases(&self) -> Result<Vec<v1::DatabaseInfo>> {
+        Ok(self.peer.refresh_stores(DEFAULT_TIMEOUT).await?.iter().map(|it| it.describe()).collect())
     }
 
     /// Returns this peer's current basis of a database, or the last reported one if it is not loaded.
@@ -135,8 +131,10 @@ impl Api {
     }
 }
 
-fn listing(caller: &Caller, visible: Vec<v1::DatabaseInfo>) -> v1::ListDatabasesResponse {
-    let databases = visible.into_iter().map(|info| redacted(caller, info)).collect();
+fn listing(caller: &Caller, mut all: Vec<v1::DatabaseInfo>) -> v1::ListDatabasesResponse {
+    all.retain(|info| caller.scope().includes(&info.name));
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    let databases = all.into_iter().map(|info| redacted(caller, info)).collect();
     v1::ListDatabasesResponse { databases, log_index: 0 }
 }
 

@@ -1,6 +1,7 @@
 //! `annals.v1.DatabaseService`.
 
 use annals_server::timed;
+use annals_transport::client::LINEARIZABLE;
 use annals_wire::v1;
 use annals_wire::v1::database_service_server::DatabaseService;
 use tonic::Request;
@@ -27,7 +28,11 @@ impl DatabaseService for Service {
         &self,
         request: Request<v1::ListDatabasesRequest>,
     ) -> Reply<v1::ListDatabasesResponse> {
-        reply(self.api.list_all_databases(&caller(&request)?).await)
+        let caller = caller(&request)?;
+        match request.metadata().get(LINEARIZABLE).is_some_and(|value| value == "false") {
+            true => reply(self.api.list_all_databases(&caller).await),
+            false => reply(self.api.list_databases_synced(&caller, 0).await),
+        }
     }
 
     async fn basis(&self, request: Request<v1::BasisRequest>) -> Reply<v1::BasisResponse> {

@@ -26,5 +26,6 @@ pub use server_call::{ServerCall, is_same_server};
 pub use transactions::Transactions;
 
 /// The metadata key that makes a transactor catch up with the leader before it responds to `ListDatabases` or `Basis`.
-/// The response repeats it, unless the server is of a release that ignores it.
+/// The response repeats it, unless the server is of a release that ignores it. A peer server always catches up for
+/// `ListDatabases`, unless the value is `false`.
 pub const LINEARIZABLE: &str = "annals-linearizable";

@@ -111,8 +111,7 @@ impl<'a> ReadContext<'a> {
 
     pub(super) fn resolver(&self) -> Resolver<'a> {
         let fixed = self.token.as_ref().map(|token| token.databases.clone());
-        Resolver::for_caller(self.api, self.caller, self.options.deadline, fixed)
-            .with_policies(self.terms.policies.clone())
+        Resolver::for_caller(self.api, self.caller, self.options.deadline, fixed).with_terms(&self.terms)
     }
 
     /// The number of rows delivered before the token.
@@ -137,7 +136,7 @@ impl<'a> ReadContext<'a> {
         // A resumed result keeps its expiry, so that a policy is never evaluated further in the past than this.
         let lifetime = || clock().saturating_add(RESTRICTED_LIFETIME_MS);
         let expires_ms = self.terms.expires_ms.or_else(|| resolver.is_restricted().then(lifetime));
-        let terms = Terms { expires_ms, policies: resolver.take_policies() };
+        let terms = Terms { expires_ms, policies: resolver.take_policies(), history: resolver.history() };
         let (request, seal, read) = (self.identity, self.seal.clone(), resolver.into_read());
         let version = self.version.clone();
         Delivery {

@@ -28,7 +28,7 @@ pub(super) use self::transaction::NextToken;
 use self::transaction::Transaction;
 use crate::Result;
 use crate::api::position::{position_of, visible};
-use crate::api::read::cursor::seal::PolicyBasis;
+use crate::api::read::cursor::seal::{HistoryHash, PolicyBasis, Terms};
 use crate::api::read::cursor::token::MAX_READ_DATABASES;
 use crate::api::read::policy::{Restriction, actor_of};
 use crate::api::read::prepared::{Dependencies, Dependency};
@@ -136,7 +136,11 @@ pub struct Resolver<'a> {
     fixed: Option<std::vec::IntoIter<(Incarnation, T)>>,
     /// The policy of each database in `fixed`.
     fixed_policies: std::vec::IntoIter<Option<PolicyBasis>>,
+    /// That of the databases in `fixed`.
+    fixed_history: HistoryHash,
     read: Vec<(Incarnation, T)>,
+    /// That of the databases in `read`.
+    history: HistoryHash,
     /// The policy of each database in `read`.
     policies: Vec<Option<PolicyBasis>>,
     dependencies: Dependencies,
@@ -170,7 +174,9 @@ impl<'a> Resolver<'a> {
             deadline,
             fixed: fixed.map(IntoIterator::into_iter),
             fixed_policies: Vec::new().into_iter(),
+            fixed_history: HistoryHash::default(),
             read: Vec::new(),
+            history: HistoryHash::default(),
             policies: Vec::new(),
             dependencies: Dependencies::default(),
             held: Vec::new(),
@@ -184,9 +190,14 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Sets the policies that a sealed token records for the databases in `fixed`.
-    pub(super) fn with_policies(self, policies: Vec<Option<PolicyBasis>>) -> Resolver<'a> {
-        Resolver { fixed_policies: policies.into_iter(), ..self }
+    /// Sets what a sealed token records about the databases in `fixed`.
+    pub(super) fn with_terms(self, terms: &Terms) -> Resolver<'a> {
+        Resolver { fixed_policies: terms.policies.clone().into_iter(), fixed_history: terms.history, ..self }
+    }
+
+    /// The history of every database read so far, for the next token.
+    pub(super) fn history(&self) -> HistoryHash {
+        self.history
     }
 
     /// The policy of every database read so far, for the next token.
@@ -381,6 +392,13 @@ impl<'a> Resolver<'a> {
                 }
             },
         };
+        self.history.add(db.last_instant());
+        let is_last_of_token = self.fixed.as_ref().is_some_and(|fixed| fixed.as_slice().is_empty());
+        if is_last_of_token && self.fixed_history.contradicts(self.history) {
+            let message = "a rollback has lost the state that this result was originally read from";
+            return Err(Error::new(Code::CursorExpired, message)
+                .hint("send the request again without a resume token"));
+        }
         if self.read.is_empty() {
             self.first.clone_from(&wanted.name);
         }

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use annals_client::{Client, Code, Read, ReadLevel};
 use annals_suite::harness::{PATIENCE, Signal, signal};
+use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::{from_status, v1};
 
 use crate::load::{self, DATABASE};
+use crate::wire::channel;
 
 const COUNT: &str = "[:find (count ?e) . :where [?e :item/n]]";
 
@@ -48,6 +51,24 @@ async fn a_level_or_a_token_shows_the_writes_of_another_client() {
         (count(&reader, 0).await, count(&reader.with_read_level(stale), 0).await),
         (Some(30), Some(30))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_server_lists_the_databases_of_a_majority_unless_asked_for_its_own() {
+    let (folder, client) = load::serve(&["--peers", "1"]).await;
+    let profile = folder.profile();
+    let mut peer = DatabaseServiceClient::new(channel(&profile, &profile.endpoints[0]));
+    let mut list = async || {
+        let listed = peer.list_databases(v1::ListDatabasesRequest {}).await;
+        listed.map(|it| it.into_inner().databases.len()).map_err(|status| from_status(&status).code())
+    };
+    for n in 2..=20 {
+        client.create_database(&format!("db-{n}"), Default::default(), false).await.expect("a database");
+        assert_eq!(list().await, Ok(n));
+    }
+    signal(Signal::KILL, load::leader(&client).await.pid);
+    assert_eq!(list().await, Err(Code::Unreachable));
+    assert!(client.databases_of_peers().await.expect("the local list").iter().any(|it| it.name == DATABASE));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,10 +7,12 @@ use std::path::PathBuf;
 
 use annals_client::{Client, Code, Follow, Read, ReadLevel, Result, Subscription};
 use annals_suite::harness::{Folder, PATIENCE, Process, Signal, signal};
+use annals_wire::{from_status, v1};
 use tokio::time::timeout;
 
 use crate::compatibility::copy;
 use crate::load::DATABASE;
+use crate::messages::{latest, query};
 
 const SUM: &str = "[:find (sum ?n) . :where [_ :item/n ?n]]";
 const SCHEMA: &str = "{:db/ident :item/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}";
@@ -120,6 +122,30 @@ async fn a_consumer_is_told_of_a_rollback_whether_the_new_history_is_shorter_equ
         }
         site.roll_back();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_result_does_not_resume_in_another_history() {
+    let mut site = Site::start("").await;
+    let peer = crate::wire::peers(&site.folder).remove(0);
+    let chunk = async |resume_token| {
+        let options = Some(v1::StreamOptions { chunk_rows: 1, resume_token, ..Default::default() });
+        let all =
+            v1::QueryRequest { options, ..query(latest(DATABASE), "[:find ?e ?n :where [?e :item/n ?n]]") };
+        let request = Some(v1::read_chunk_request::Request::Query(all));
+        let response = peer.clone().read_chunk(v1::ReadChunkRequest { request }).await;
+        response
+            .map(|it| it.into_inner().chunk.expect("a chunk").resume_token)
+            .map_err(|it| from_status(&it).code())
+    };
+    site.add(4, 10).await;
+    let token = chunk(Default::default()).await.expect("the first chunk");
+    // This takes the cursor that the server has kept, so the next call starts the query again.
+    chunk(token.clone()).await.expect("the second chunk");
+    site.roll_back();
+    site.add(4, 100).await;
+    site.client.sync(DATABASE, None, PATIENCE).await.expect("the peer server has the new history");
+    assert_eq!(chunk(token).await, Err(Code::CursorExpired));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

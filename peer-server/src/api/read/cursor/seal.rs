@@ -15,7 +15,9 @@
 //!   23 bytes   each: incarnation 16, basis t 6, has a policy 1
 //!   14 bytes   after each that has a policy: the policy's basis t 6, hash of the rights 8
 //!   6 bytes    rows since the lead
-//!   1 byte     length of the lead value, which follows; a token that expires is padded as if it were the longest
+//!   1 byte     length of the lead value, which follows
+//!   4 bytes    hash of the databases' histories; missing or 0 in a token of 0.3.0
+//!   padding    in a token that expires, as if its lead value were the longest
 //! ```
 //!
 //! Numbers are big-endian. Encryption and padding hide the lead, because the choice of a lead depends on the plan and on
@@ -43,6 +45,20 @@ pub(crate) struct PolicyBasis {
     pub(crate) rights: [u8; 8],
 }
 
+/// A hash of the instants of some transactions. Zero is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HistoryHash(u32);
+
+impl HistoryHash {
+    pub(crate) fn add(&mut self, instant_ms: i64) {
+        self.0 = self.0.wrapping_mul(0x9E37_79B1).wrapping_add(instant_ms as u32);
+    }
+
+    pub(crate) fn contradicts(self, other: HistoryHash) -> bool {
+        self.0 != 0 && self != other
+    }
+}
+
 /// What a sealed token holds in addition to a position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
@@ -50,6 +66,8 @@ pub(crate) struct Terms {
     pub(crate) expires_ms: Option<i64>,
     /// The policy of each database of the token.
     pub(crate) policies: Vec<Option<PolicyBasis>>,
+    /// Distinguishes the transactions that have had the ts of the token.
+    pub(crate) history: HistoryHash,
 }
 
 /// Issues and accepts the tokens of one principal.
@@ -167,12 +185,14 @@ fn encode(bytes: &mut Vec<u8>, token: &Token, terms: &Terms) {
         }
     }
     // A lead that does not fit is left out, and rows are then counted from the first.
-    let room = TOKEN_BYTES.saturating_sub(bytes.len() + NUMBER_BYTES + 1).min(LEAD_BYTES);
+    let room =
+        TOKEN_BYTES.saturating_sub(bytes.len() + NUMBER_BYTES + 1 + size_of::<HistoryHash>()).min(LEAD_BYTES);
     let lead = token.lead.as_ref().filter(|lead| lead.value.len() <= room);
     let value = lead.map_or(&[][..], |lead| &lead.value);
     put(bytes, lead.map_or(0, |lead| lead.rows));
     bytes.push(value.len() as u8);
     bytes.extend(value);
+    bytes.extend(terms.history.0.to_be_bytes());
     if terms.expires_ms.is_some() {
         bytes.resize(bytes.len() + room - value.len(), 0);
     }
@@ -190,9 +210,10 @@ fn decode(reader: &mut Reader<'_>) -> Result<(Token, Terms)> {
         });
     }
     let (since, [length]) = (reader.number()?, reader.array()?);
-    let value = reader.0.get(..usize::from(length)).ok_or_else(damaged)?;
+    let (value, rest) = reader.0.split_at_checked(usize::from(length)).ok_or_else(damaged)?;
+    let history = HistoryHash(rest.first_chunk().copied().map_or(0, u32::from_be_bytes));
     let lead = (length > 0).then(|| Lead { value: value.to_vec(), rows: since });
-    Ok((Token { request, rows, databases, lead }, Terms { expires_ms, policies }))
+    Ok((Token { request, rows, databases, lead }, Terms { expires_ms, policies, history }))
 }
 
 fn put(bytes: &mut Vec<u8>, number: u64) {

@@ -22,7 +22,8 @@ fn sample(databases: usize, has_policy: bool, lead_bytes: usize) -> (Token, Term
         databases: vec![(Incarnation(u128::MAX - 1), T(9)); databases],
         lead,
     };
-    (token, Terms { expires_ms: has_policy.then_some(1000), policies: vec![policy; databases] })
+    let (expires_ms, policies) = (has_policy.then_some(1000), vec![policy; databases]);
+    (token, Terms { expires_ms, policies, history: HistoryHash(0x0102_0304) })
 }
 
 fn code(seal: &Seal, bytes: &[u8], now_ms: i64) -> Option<Code> {
