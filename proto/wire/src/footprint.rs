@@ -143,7 +143,7 @@ fn token_length(text: &[u8]) -> usize {
     let mut at = if first == b'\\' { 2 } else { 1 };
     while at < text.len() {
         match (first, text[at]) {
-            (b'"', b'"') | (b';', b'\n') => return at + 1,
+            (b'"', b'"') | (b';', b'\n' | b'\r') => return at + 1,
             (b'"', b'\\') => at += 2,
             (b'"' | b';', _) => at += 1,
             (_, byte) if is_delimiter(byte) => break,

@@ -38,6 +38,7 @@ fn many_spellings_one_form() {
         (r#""\uD83D\uDE00""#, "\"😀\""),
         ("\"a\nb\"", r#""a\nb""#),
         (",, {:a,1 ; comment\n :b 2,}", "{:a 1 :b 2}"),
+        ("; comment\r[1 ; another\r2]", "[1 2]"),
         ("#_ a #_ #_ b c d", "d"),
         ("[a #_b]", "[a]"),
         ("{:a #_ :x 1 #_ 2}", "{:a 1}"),

@@ -48,7 +48,8 @@ fn ignore_warning_comment(text: &str) -> Option<Span> {
                 }
             }
             b';' if !is_in_string => {
-                let end = bytes.find(|(_, byte)| *byte == b'\n').map_or(text.len(), |(end, _)| end);
+                let line_end = bytes.find(|(_, byte)| matches!(byte, b'\n' | b'\r'));
+                let end = line_end.map_or(text.len(), |(end, _)| end);
                 if text[start..end].trim_start_matches([';', ' ', '\t']).starts_with(IGNORE_WARNING) {
                     return Some(Span { start: start as u32, end: end as u32 });
                 }
