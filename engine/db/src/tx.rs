@@ -62,6 +62,10 @@ pub use sequence::Sequence;
 /// transaction then detaches it, so the replica can add those that check it (docs/design/replica.md).
 pub const REMOVE_COMPONENT: &str = "annals.replica/remove";
 
+/// The last operation of a transaction of an import. Its maps then replace the attributes that they name, and nil removes
+/// a value (docs/design/writing.md#replacing-maps).
+const REPLACE: &str = "annals.import/replace";
+
 /// Evaluates `tx_data` against `db`. Apply the result to `db` to get the database after the transaction.
 ///
 /// The stages are: forms to operations ([`expand`]); operations to facts about entities ([`resolve`]), plus those of

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, Symbol};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
 use crate::database::Db;
@@ -21,12 +21,19 @@ use crate::segment::attempt::outside_attempt;
 use crate::transaction::TxBody;
 use crate::tx::ahead::each;
 use crate::tx::functions::{Caller, Function, ident_of};
+use crate::tx::guard::any_fact;
 use crate::tx::op::Ensure;
 use crate::tx::paths::Place;
 use crate::tx::places::FactPlaces;
 use crate::tx::predicates::passes;
 use crate::tx::principal;
 use crate::tx::refusal::Refusals;
+use crate::tx::settle::NewEntities;
+
+/// The number of attributes with an always-enforced spec up to which each is looked up in every changed entity.
+const MAX_LOOKUPS: usize = 8;
+/// A lookup costs about as much as scanning this many facts.
+const FACTS_PER_LOOKUP: usize = 8;
 
 /// Checks that every entity satisfies its specs after `body`. There is no per-entity cost unless a spec is always
 /// enforced.
@@ -95,14 +102,46 @@ impl Ensurer<'_> {
             return Ok(());
         }
         let changed = self.changed();
+        let holders = self.possible_holders(&changed)?;
         for (ident, spec) in schema.checks.always() {
             let Some(attribute) = schema.attribute_of(ident) else { continue };
-            self.each(&changed, |it, &e| match it.has(e, attribute.id)? {
+            let candidates = holders.as_ref().map_or(Some(&changed), |it| it.get(&attribute.id));
+            self.each(candidates.into_iter().flatten(), |it, &e| match it.has(e, attribute.id)? {
                 true => it.entity(e, *spec, None),
                 false => Ok(()),
             })?;
         }
         Ok(())
+    }
+
+    /// For each attribute, those of `changed` that have it before or in the transaction, so that the cost of a write does
+    /// not grow with the number of specs. `None` if a lookup for each spec is cheaper.
+    fn possible_holders(&self, changed: &[EntityId]) -> Result<Option<FxHashMap<AttrId, Vec<EntityId>>>> {
+        let (db, triggers) = (self.db, self.schema.checks.always().len());
+        // A scan would add whole entities to a read set.
+        if triggers <= MAX_LOOKUPS || db.is_recorded() {
+            return Ok(None);
+        }
+        let (fresh, mut holders) = (NewEntities::of(db), FxHashMap::<_, Vec<_>>::default());
+        let (mut facts_left, mut is_too_large) = (changed.len() * triggers * FACTS_PER_LOOKUP, false);
+        let hint = |e: &&EntityId| drop(any_fact(db, **e, |_, _| true));
+        each(db, changed.iter().filter(|e| !fresh.has(**e)), hint, |&e| {
+            is_too_large = is_too_large
+                || any_fact(db, e, |a, _| {
+                    holders.entry(a).or_default().push(e);
+                    facts_left -= 1;
+                    facts_left == 0
+                })?;
+            Ok(())
+        })?;
+        for datom in self.body.datoms.iter().filter(|it| it.added && changed.binary_search(&it.e).is_ok()) {
+            holders.entry(datom.a).or_default().push(datom.e);
+        }
+        for entities in holders.values_mut() {
+            entities.sort_unstable();
+            entities.dedup();
+        }
+        Ok((!is_too_large).then_some(holders))
     }
 
     /// The entities that the transaction changes, apart from its recorded principal. Under a policy, redundant facts

@@ -23,7 +23,7 @@ use crate::datoms::value::Value;
 use crate::identify::{show, unwrapped_lookup_ref};
 use crate::schema::bootstrap::{self, attr};
 use crate::schema::{Attribute, Schema, TupleKind, Unique};
-use crate::tx::Context;
+use crate::tx::{Context, REPLACE};
 use crate::tx::calls::{BuiltInRead, Calls};
 use crate::tx::delete::Deletions;
 use crate::tx::functions::Caller;
@@ -53,7 +53,12 @@ pub(super) fn expand(
     let lookahead = Lookahead::new();
     let mut expander = Expander::new(db, context, made, caller, &lookahead);
     let mut refusals = Refusals::default();
-    let forms = forms_of(tx_data)?;
+    let mut forms = forms_of(tx_data)?;
+    if let [others @ .., last] = forms
+        && matches!(last.as_vector(), Some([operation]) if map::is_key(operation, REPLACE))
+    {
+        (forms, expander.replaces) = (others, true);
+    }
     expander.out.ops.reserve(forms.len());
     expander.out.paths = Paths::new(forms.len());
     expander.each(
@@ -125,6 +130,8 @@ struct Expander<'a> {
     nesting: usize,
     /// the current form was returned by a stored function
     in_function: bool,
+    /// the transaction ends with [`REPLACE`]
+    replaces: bool,
 }
 
 impl<'a> Expander<'a> {
@@ -152,6 +159,7 @@ impl<'a> Expander<'a> {
             bytes: 0,
             nesting: 0,
             in_function: false,
+            replaces: false,
         }
     }
 

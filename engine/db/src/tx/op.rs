@@ -1,5 +1,6 @@
 //! The intermediate representations of a transaction: operations that may contain tempids, and facts about entity ids.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use annals_edn::Edn;
@@ -64,6 +65,20 @@ pub(super) struct Ensure<S> {
     pub(super) place: Place,
 }
 
+/// An entry of a replacing map that may end values without naming them.
+#[derive(Debug)]
+pub(super) struct Stated {
+    pub(super) e: Subject,
+    pub(super) a: AttrId,
+    pub(super) place: Place,
+    /// the operations of its value, with those of nested maps
+    pub(super) ops: Range<usize>,
+    /// the tempids from this one on have not appeared before its value
+    pub(super) first_temp: Temp,
+    /// the hash of its value as written
+    pub(super) digest: u64,
+}
+
 /// The transaction after expansion.
 #[derive(Debug, Default)]
 pub(super) struct Expanded {
@@ -71,6 +86,8 @@ pub(super) struct Expanded {
     pub(super) temps: Temps,
     pub(super) ensures: Vec<Ensure<Subject>>,
     pub(super) replaced: Replaced,
+    /// each entry before those of its nested maps
+    pub(super) stated: Vec<Stated>,
     pub(super) allowance: Allowance,
     /// the entities that native forms name by an id or an ident, and that may therefore be deleted
     pub(super) named: Vec<EntityId>,

@@ -4,6 +4,7 @@
 //! identifying attribute, and a new rule. Only the last reads more than the entities that the transaction changes.
 
 use std::cell::OnceCell;
+use std::ops::Bound;
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;
@@ -13,7 +14,8 @@ use crate::database::Db;
 use crate::database::filtered_scan::{Scan, to_the_end};
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId};
-use crate::datoms::range::{Batch, Columns, Range};
+use crate::datoms::order::Index;
+use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::datoms::value::{Value, ValueRef, ValueType};
 use crate::schema::Schema;
 use crate::schema::bootstrap::attr;
@@ -25,6 +27,8 @@ use crate::tx::places::FactPlaces;
 
 /// The number of targets that the check of a new rule collects before it reads them.
 const TARGETS_PER_BATCH: usize = 1 << 14;
+/// A lookup costs about as much as scanning this many entities.
+const MAX_IDS_PER_TARGET: u64 = 32;
 
 /// The state after one transaction.
 struct After<'a> {
@@ -152,6 +156,7 @@ impl After<'_> {
             }
             let (mut last, mut batch) = (None, Vec::new());
             let check = |batch: &mut Vec<_>| {
+                kind.map_or(Ok(()), |kind| self.remove_present(batch, kind))?;
                 check_each(self.db, batch.drain(..), |(e, target)| self.check_target((e, a, target), kind))
             };
             self.visit_remaining(&Range::attr_by_value(a), a, to_the_end, |e, target| {
@@ -165,6 +170,28 @@ impl After<'_> {
             })?;
             check(&mut batch)?;
         }
+        Ok(())
+    }
+
+    /// Removes the references whose targets keep the attribute `kind`, if the ascending targets are so dense that one scan
+    /// is cheaper than a lookup for each.
+    fn remove_present(&self, references: &mut Vec<(EntityId, EntityId)>, kind: AttrId) -> Result<()> {
+        let [(_, first), .., (_, last)] = references[..] else { return Ok(()) };
+        let is_dense = last.0.abs_diff(first.0) / MAX_IDS_PER_TARGET < references.len() as u64;
+        if !is_dense || self.is_guarded || self.db.schema().attribute(kind).is_none() {
+            return Ok(());
+        }
+        let bound = |e| Bound::Included(Key { e: Some(e), a: Some(kind), v: None });
+        let range = Range { index: Index::Aevt, start: bound(first), end: bound(last) };
+        let (mut scan, mut batch, mut present) = (self.db.scan(&range, Columns::E), Batch::new(None), Vec::new());
+        while scan.next(&mut batch)? {
+            present.extend_from_slice(&batch.e[..batch.rows]);
+        }
+        let mut present = present.into_iter().peekable();
+        references.retain(|(_, target)| {
+            while present.next_if(|e| *e < target.0).is_some() {}
+            present.peek() != Some(&target.0) || self.body.datoms.binary_search_by_key(target, |it| it.e).is_ok()
+        });
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! may itself be a tempid. The remaining tempids get new ids.
 
 mod members;
+mod replace;
 mod upsert;
 
 use std::sync::Arc;
@@ -40,6 +41,9 @@ pub(super) fn resolve(db: &Db, mut expanded: Expanded, context: &Context<'_>) ->
             upsert::unify(db, ops, paths, temps, &mut refusals)?
         }
     };
+    if !expanded.stated.is_empty() {
+        replace::complete(db, &mut expanded, &context.limits).or_else(|error| refusals.note(error))?;
+    }
     check_known(db, &mut expanded, &mut refusals)?;
     let next_counter = next_counter(db, &expanded.ops);
     let mut minter = IdMinter::new(db, &mut expanded.temps, next_counter);

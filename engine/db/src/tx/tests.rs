@@ -9,6 +9,7 @@ mod model;
 mod properties;
 mod references;
 mod refusals;
+mod replacing;
 mod reverts;
 mod round_trips;
 mod schema;

@@ -37,7 +37,7 @@ impl Expander<'_> {
         hint: impl Fn(&mut Expander<'_>, &X) -> Result<()>,
         mut apply: impl FnMut(&mut Self, X) -> Result<()>,
     ) -> Result<()> {
-        let Expander { db, whole, context, caller, lookahead, nesting, in_function, .. } = *self;
+        let Expander { db, whole, context, caller, lookahead, nesting, in_function, replaces, .. } = *self;
         let hint = |item: &X| {
             if lookahead.hinted_ops.get() >= MAX_HINTED_OPS {
                 return;
@@ -46,6 +46,7 @@ impl Expander<'_> {
                 let made = NewAttributes::new();
                 let mut copy = Expander::new(whole, context, &made, caller, lookahead);
                 (copy.nesting, copy.in_function, copy.out.paths) = (nesting, in_function, Paths::new(1));
+                copy.replaces = replaces;
                 drop(hint(&mut copy, item));
                 lookahead.hinted_ops.update(|ops| ops + copy.out.ops.len());
             });

@@ -1,18 +1,23 @@
 //! Entity maps: `{:db/id e, :attribute value, :attribute [value …], :attribute {…}, :_reverse e}`.
 
+use std::hash::BuildHasher;
+
 use annals_edn::{Code, Edn, Error, Keyword, Node};
+use rustc_hash::FxBuildHasher;
 
 use super::Expander;
+use super::function::is_composite;
 use super::place::{key_ident, reversed};
 use crate::Result;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
 use crate::identify::{attribute_named, keyword, show};
-use crate::schema::{Attribute, Cardinality, Unique};
-use crate::tx::op::{Object, Subject};
+use crate::schema::{Attribute, Cardinality, Unique, bootstrap};
+use crate::tx::guard;
+use crate::tx::op::{Object, Stated, Subject};
 use crate::tx::paths::Step;
 use crate::tx::refusal::{cycle, lookup_ref_in_list};
-use crate::tx::temp::Affinity;
+use crate::tx::temp::{Affinity, Temp};
 
 impl<'a> Expander<'a> {
     /// Expands one map and returns its entity.
@@ -73,11 +78,39 @@ impl<'a> Expander<'a> {
             None => {
                 let attribute = self.attribute(key)?;
                 let outer = self.about(attribute.id);
-                self.forward(subject, attribute, value)?;
+                match self.replaces && !self.in_function {
+                    true => self.state(subject, attribute, value)?,
+                    false => self.forward(subject, attribute, value)?,
+                }
                 self.back(outer);
                 Ok(())
             }
         }
+    }
+
+    /// [`Expander::forward`] in a replacing map. The lists of built-in attributes are only added to.
+    fn state(&mut self, e: Subject, attribute: &'a Attribute, value: &Edn) -> Result<()> {
+        let has_parts = attribute.cardinality == Cardinality::Many || attribute.component;
+        if !value.is_nil() && (!has_parts || attribute.id.0 < bootstrap::FIRST_ELEMENT) {
+            return self.forward(e, attribute, value);
+        }
+        if self.caller.guard.is_some() {
+            guard::check_attribute(attribute)?;
+        }
+        if attribute.id == bootstrap::attr::TX_ID || is_composite(attribute) {
+            return Ok(());
+        }
+        let (at, first_op, place) = (self.out.stated.len(), self.out.ops.len(), self.here.place);
+        if attribute.component {
+            self.deletions.note_patch(place);
+        }
+        let (first_temp, digest) = (Temp(self.out.temps.len() as u32), FxBuildHasher.hash_one(value));
+        self.out.stated.push(Stated { e, a: attribute.id, place, ops: first_op..first_op, first_temp, digest });
+        if !value.is_nil() {
+            self.forward(e, attribute, value)?;
+        }
+        self.out.stated[at].ops.end = self.out.ops.len();
+        Ok(())
     }
 
     /// A list is multiple values if the attribute has cardinality many; a set always is.
