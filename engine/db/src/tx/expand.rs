@@ -23,7 +23,6 @@ use crate::datoms::value::Value;
 use crate::identify::{show, unwrapped_lookup_ref};
 use crate::schema::bootstrap::{self, attr};
 use crate::schema::{Attribute, Schema, TupleKind, Unique};
-use crate::tx::{Context, REPLACE};
 use crate::tx::calls::{BuiltInRead, Calls};
 use crate::tx::delete::Deletions;
 use crate::tx::functions::Caller;
@@ -34,6 +33,7 @@ use crate::tx::paths::{Paths, Place, Step};
 use crate::tx::refusal::{Refusals, attribute_name};
 use crate::tx::revert::SchemaChanges;
 use crate::tx::temp::Affinity;
+use crate::tx::{Context, REPLACE};
 use ahead::Lookahead;
 
 /// The size of a datom excluding its strings, in bytes, for the size limit.

@@ -183,14 +183,16 @@ impl After<'_> {
         }
         let bound = |e| Bound::Included(Key { e: Some(e), a: Some(kind), v: None });
         let range = Range { index: Index::Aevt, start: bound(first), end: bound(last) };
-        let (mut scan, mut batch, mut present) = (self.db.scan(&range, Columns::E), Batch::new(None), Vec::new());
+        let (mut scan, mut batch, mut present) =
+            (self.db.scan(&range, Columns::E), Batch::new(None), Vec::new());
         while scan.next(&mut batch)? {
             present.extend_from_slice(&batch.e[..batch.rows]);
         }
         let mut present = present.into_iter().peekable();
         references.retain(|(_, target)| {
             while present.next_if(|e| *e < target.0).is_some() {}
-            present.peek() != Some(&target.0) || self.body.datoms.binary_search_by_key(target, |it| it.e).is_ok()
+            present.peek() != Some(&target.0)
+                || self.body.datoms.binary_search_by_key(target, |it| it.e).is_ok()
         });
         Ok(())
     }

@@ -105,7 +105,14 @@ impl<'a> Expander<'a> {
             self.deletions.note_patch(place);
         }
         let (first_temp, digest) = (Temp(self.out.temps.len() as u32), FxBuildHasher.hash_one(value));
-        self.out.stated.push(Stated { e, a: attribute.id, place, ops: first_op..first_op, first_temp, digest });
+        self.out.stated.push(Stated {
+            e,
+            a: attribute.id,
+            place,
+            ops: first_op..first_op,
+            first_temp,
+            digest,
+        });
         if !value.is_nil() {
             self.forward(e, attribute, value)?;
         }

@@ -119,13 +119,18 @@ impl<'a> Replacer<'a> {
     }
 
     /// Resolves the nested maps to `old` components so that the ids ascend in the order of the maps.
-    fn resolve_components<'v>(&mut self, stated: &Stated, old: impl Iterator<Item = &'v Value>) -> Result<()> {
+    fn resolve_components<'v>(
+        &mut self,
+        stated: &Stated,
+        old: impl Iterator<Item = &'v Value>,
+    ) -> Result<()> {
         let maps = self.keyless_maps(stated);
         if maps.is_empty() {
             return Ok(());
         }
         let old = self.components(stated, old)?;
-        let (mut awaited, mut equal) = (FxHashMap::<u64, usize>::default(), FxHashMap::<u64, Vec<_>>::default());
+        let (mut awaited, mut equal) =
+            (FxHashMap::<u64, usize>::default(), FxHashMap::<u64, Vec<_>>::default());
         maps.iter().for_each(|(_, digest)| *awaited.entry(*digest).or_default() += 1);
         old.iter().enumerate().for_each(|(at, it)| equal.entry(it.digest).or_default().push(at));
         // Other entities may depend on the ids of these components, so they are kept in any order.
@@ -163,7 +168,8 @@ impl<'a> Replacer<'a> {
             let Err(root) = upserted(self.temps, Subject::Temp(temp)) else { continue };
             let ops = self.ops_of(Err(root));
             if !ops.is_empty() && ops.iter().all(|op| !op.identity) && seen.insert(root) {
-                let facts = Vec::from_iter(ops.iter().filter_map(|op| Some((op.a, known(self.temps, &op.v)?))));
+                let facts =
+                    Vec::from_iter(ops.iter().filter_map(|op| Some((op.a, known(self.temps, &op.v)?))));
                 maps.push((root, digest(self.db, &facts)));
             }
         }
@@ -187,7 +193,8 @@ impl<'a> Replacer<'a> {
         }
         ids.sort_unstable();
         let (db, mut components) = (self.db, Vec::new());
-        let is_key = |a: AttrId| db.schema().attribute(a).is_none_or(|it| it.unique == Some(Unique::Identity));
+        let is_key =
+            |a: AttrId| db.schema().attribute(a).is_none_or(|it| it.unique == Some(Unique::Identity));
         let hint = |e: &EntityId| drop(any_fact(db, *e, |_, _| false));
         each(db, ids, hint, |e| {
             let mut facts = Vec::new();
@@ -258,7 +265,9 @@ impl<'a> Replacer<'a> {
         let (ops, temps) = (self.ops, &mut *self.temps);
         let subjects = self.subjects.get_or_init(|| {
             let mut subjects = FxHashMap::<_, Vec<_>>::default();
-            ops.iter().enumerate().for_each(|(at, op)| subjects.entry(upserted(temps, op.e)).or_default().push(at));
+            ops.iter()
+                .enumerate()
+                .for_each(|(at, op)| subjects.entry(upserted(temps, op.e)).or_default().push(at));
             subjects
         });
         subjects.get(&entity).into_iter().flatten().map(|at| &ops[*at]).collect()

@@ -31,7 +31,10 @@ fn a_map_replaces_what_it_names_and_keeps_the_rest() {
     let mut world = World::people();
     world.commit(r#"[{:db/id "ann" :p/code 1 :p/name "Ann" :p/age 30 :p/nick [:a :b]}]"#);
     let record = replacing("{:p/code 1 :p/age nil :p/nick [:b :c]} {:p/code 2 :p/age nil :p/nick []}");
-    assert_eq!(world.commit(&record), ["+? :p/code 2", "+ann :p/nick :c", "-ann :p/age 30", "-ann :p/nick :a"]);
+    assert_eq!(
+        world.commit(&record),
+        ["+? :p/code 2", "+ann :p/nick :c", "-ann :p/age 30", "-ann :p/nick :a"]
+    );
     assert_eq!(world.commit(&record), [""; 0]);
     assert_eq!(world.refuse("[{:p/code 1 :p/age nil}]").code(), Code::NilValue);
 }
