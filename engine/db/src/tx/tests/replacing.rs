@@ -41,14 +41,13 @@ fn a_map_replaces_what_it_names_and_keeps_the_rest() {
 
 #[test]
 fn components_have_the_order_and_the_repetitions_of_their_maps() {
-    for seed in annals_seeds::seeds(0..20) {
-        let (mut world, mut random) = (World::people(), fastrand::Rng::with_seed(seed));
-        for _ in 0..10 {
-            let numbers = String::from_iter((0..random.usize(..6)).map(|_| random.char('a'..='d')));
-            let phones = set_phones(&mut world, &numbers);
-            assert_eq!(String::from_iter(phones.iter().map(|(_, number)| &**number)), numbers, "seed {seed}");
-            assert_eq!(set_phones(&mut world, &numbers), phones, "seed {seed}");
-        }
+    let lists = ["", "a", "aa", "ab", "ba", "abc", "cab", "aba", "xbc", "ac", "abab"];
+    for (before, numbers) in lists.iter().flat_map(|before| lists.map(|after| (before, after))) {
+        let mut world = World::people();
+        set_phones(&mut world, before);
+        let phones = set_phones(&mut world, numbers);
+        assert_eq!(String::from_iter(phones.iter().map(|(_, number)| &**number)), numbers, "after {before}");
+        assert_eq!(set_phones(&mut world, numbers), phones, "after {before}");
     }
 }
 
