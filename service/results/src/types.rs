@@ -4,10 +4,13 @@
 mod inputs;
 mod uses;
 
+use std::cell::LazyCell;
+
 use annals_db::{Db, ValueType};
 use annals_query::ast::{Clause, FindElem, Input, Pattern, Term, VarId};
+use annals_query::check::column_types;
 use annals_query::functions::Aggregate;
-use annals_query::{Argument, CheckedQuery, Prepared};
+use annals_query::{Argument, CheckedQuery, InputShape, Prepared};
 use annals_query::{annotation, binding_clauses};
 pub(crate) use inputs::{KnownUsages, convert};
 
@@ -31,15 +34,13 @@ impl Signature {
     pub(crate) fn of<'a>(prepared: &'a Prepared, arguments: &[Argument]) -> &'a Signature {
         annotation(prepared, || {
             let (checked, types) = (prepared.checked(), Types::of(prepared.checked(), arguments));
-            let columns =
-                checked.query.find.elements.iter().map(|element| types.of_column(element)).collect();
-            Signature { columns, inputs: KnownUsages::new(checked) }
+            Signature { columns: types.of_columns(arguments), inputs: KnownUsages::new(checked) }
         })
     }
 }
 
 /// What is known of a query's variables.
-pub struct Types<'a> {
+struct Types<'a> {
     checked: &'a CheckedQuery,
     /// Indexed by source number.
     databases: Vec<Option<Db>>,
@@ -47,8 +48,7 @@ pub struct Types<'a> {
 
 impl<'a> Types<'a> {
     /// The types in `checked`, given the databases among `arguments`.
-    #[must_use]
-    pub fn of(checked: &'a CheckedQuery, arguments: &[Argument]) -> Types<'a> {
+    fn of(checked: &'a CheckedQuery, arguments: &[Argument]) -> Types<'a> {
         let database = |input: usize| match arguments.get(input) {
             Some(Argument::Db(db)) => Some(db.clone()),
             _ => None,
@@ -57,8 +57,22 @@ impl<'a> Types<'a> {
         Types { checked, databases }
     }
 
-    /// The type that all values of a column have, apart from nil, if that is known.
-    pub fn of_column(&self, element: &FindElem) -> Option<ValueType> {
+    /// For each column, the type that all its values have, apart from nil, if that is known.
+    fn of_columns(&self, arguments: &[Argument]) -> Vec<Option<ValueType>> {
+        let shape = |argument: &Argument| match argument {
+            Argument::Db(db) => InputShape::Db(db.schema().clone()),
+            _ => InputShape::Data,
+        };
+        let computed =
+            LazyCell::new(|| column_types(self.checked, &Vec::from_iter(arguments.iter().map(shape))));
+        let type_of = |(at, element): (usize, &FindElem)| {
+            self.of_stored(element).or_else(|| self.is_inferable(element).then(|| computed[at])?)
+        };
+        self.checked.query.find.elements.iter().enumerate().map(type_of).collect()
+    }
+
+    /// The type of a count, or of a column whose values come from patterns.
+    fn of_stored(&self, element: &FindElem) -> Option<ValueType> {
         match element {
             FindElem::Var(var, _) => self.of_var(*var),
             FindElem::Aggregate { aggregate: Aggregate::Count | Aggregate::CountDistinct, .. } => {
@@ -70,18 +84,33 @@ impl<'a> Types<'a> {
     }
 
     fn of_var(&self, var: VarId) -> Option<ValueType> {
-        let binds = |input: &Input| matches!(input, Input::Binding(binding, _) if binding.vars().any(|bound| bound == var));
-        // An input is shown as it was given.
-        if self.checked.query.inputs.iter().any(binds) {
+        if self.is_input(var) {
             return None;
         }
-        let mut types =
-            binding_clauses(&self.checked.query.clauses, var).iter().filter_map(|clause| match clause {
-                Clause::Pattern(pattern) => self.in_pattern(pattern, var),
-                _ => None,
-            });
+        let mut types = self.in_patterns(var);
         let first = types.next()?;
         first.filter(|_| types.all(|other| other == first))
+    }
+
+    /// Whether the engine's inference applies. Unlike [`Types::of_var`], it tolerates patterns of different types.
+    fn is_inferable(&self, element: &FindElem) -> bool {
+        let var = element.var();
+        !matches!(element, FindElem::Pull { .. })
+            && !self.is_input(var)
+            && (self.of_var(var).is_some() || self.in_patterns(var).next().is_none())
+    }
+
+    fn in_patterns(&self, var: VarId) -> impl Iterator<Item = Option<ValueType>> {
+        binding_clauses(&self.checked.query.clauses, var).iter().filter_map(move |clause| match clause {
+            Clause::Pattern(pattern) => self.in_pattern(pattern, var),
+            _ => None,
+        })
+    }
+
+    /// An input is shown as it was given, so it can have any type.
+    fn is_input(&self, var: VarId) -> bool {
+        let binds = |input: &Input| matches!(input, Input::Binding(binding, _) if binding.vars().any(|bound| bound == var));
+        self.checked.query.inputs.iter().any(binds)
     }
 
     /// The type that a pattern gives a variable. `Some(None)` means that it occurs there with any type.

@@ -24,6 +24,7 @@ mod tests;
 
 pub(crate) use arguments::span;
 pub(crate) use calls::visit;
+pub use mistakes::column_types;
 pub use multiplicity::{pull_departures, reject_ignored_warning};
 pub(crate) use scopes::tie_order;
 

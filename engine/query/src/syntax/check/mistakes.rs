@@ -3,9 +3,10 @@
 //!
 //! Reading order: [`types`] (what is known about a value), [`results`] (what functions return), [`inference`] (the types
 //! of variables), [`subqueries`], [`comparisons`] (the checks), [`conversion`] (of literals), [`edits`] (of the query),
-//! [`usage`] (what inputs must be), [`literals`] (nil and variables in literals), [`joins`] (unjoined variables) and
-//! [`spelling`].
+//! [`usage`] (what inputs must be), [`literals`] (nil and variables in literals), [`joins`] (unjoined variables),
+//! [`spelling`] and [`columns`] (the types in the header of a result).
 
+mod columns;
 mod comparisons;
 mod conversion;
 mod edits;
@@ -22,6 +23,7 @@ use annals_edn::Error;
 
 use super::{Departure, InputShape};
 use crate::syntax::ast::{Query, SourceId};
+pub use columns::column_types;
 pub(crate) use conversion::{equals_no_float, identifier_in_tuple, incomparable};
 use inference::Inference;
 pub(crate) use joins::{check_correlation, check_parameters};

@@ -107,7 +107,7 @@ fn resolved(outer: &Query, form: &Edn, args: &[Arg], inputs: &[InputShape]) -> O
     Some(query)
 }
 
-fn column(element: &FindElem, scope: &Scope<'_>) -> Kind {
+pub(super) fn column(element: &FindElem, scope: &Scope<'_>) -> Kind {
     match element {
         FindElem::Var(var, _) => scope.copy(*var),
         FindElem::Aggregate { aggregate, var, .. } => results::of_aggregate(*aggregate, scope.copy(*var)),
