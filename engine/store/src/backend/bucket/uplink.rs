@@ -2,7 +2,7 @@
 //!
 //! An upload shows no progress before its response. Concurrent ones share the link, so on a slow link all of them would
 //! reach their deadline together. For the same reason, an upload counts as stalled only once the link could have sent
-//! all that are in flight.
+//! it next to the others.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ pub(super) struct Uplink {
 #[derive(Default)]
 struct State {
     in_flight: usize,
+    /// The number of uploads that `in_flight` counts.
+    uploads: usize,
     /// The limit of `in_flight`, if the link has been measured.
     window: Option<usize>,
     /// The size of all uploads that have succeeded.
@@ -48,6 +50,7 @@ impl Uplink {
         let state = self.released.wait_while(self.lock(), |state| !state.has_room());
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
         state.in_flight += bytes;
+        state.uploads += 1;
         Share { uplink: self.clone(), bytes, started: Instant::now(), delivered_before: state.delivered }
     }
 
@@ -68,10 +71,11 @@ impl State {
         self.in_flight < self.window.unwrap_or(FIRST_WINDOW_BYTES).max(1)
     }
 
-    /// The time for an upload of this size among those in flight, at half of the measured rate.
+    /// The time for an upload of this size among those in flight, which share half of the measured rate equally.
     fn upload_time(&self, bytes: usize) -> Duration {
         let rate = (self.rate / 2).max(MIN_BYTES_PER_SECOND);
-        Duration::from_secs_f64(self.in_flight.max(bytes) as f64 / rate as f64)
+        let sent_meanwhile = self.in_flight.min(bytes.saturating_mul(self.uploads)).max(bytes);
+        Duration::from_secs_f64(sent_meanwhile as f64 / rate as f64)
     }
 
     /// Records that the link has carried `bytes` during an upload that took `elapsed`.
@@ -102,7 +106,9 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.uplink.lock().in_flight -= self.bytes;
+        let mut state = self.uplink.lock();
+        state.in_flight -= self.bytes;
+        state.uploads -= 1;
         self.uplink.released.notify_all();
     }
 }
@@ -135,15 +141,16 @@ mod tests {
     }
 
     #[test]
-    fn an_upload_gets_the_time_that_the_link_needs_for_all_in_flight() {
+    fn an_upload_gets_the_time_that_it_needs_next_to_those_in_flight() {
         let mut state = State::default();
         assert_eq!(state.upload_time(SEGMENT_BYTES), Duration::from_secs(8));
         state.measure(8 << 20, Duration::from_secs(1));
         state.measure(500, Duration::from_millis(30));
         assert_eq!(state.upload_time(1 << 20), Duration::from_millis(250));
-        state.in_flight = 4 << 20;
-        assert_eq!(state.upload_time(1), Duration::from_secs(1));
+        (state.in_flight, state.uploads) = (4 << 20, 8);
+        assert_eq!(state.upload_time(1 << 20), Duration::from_secs(1));
         state.measure(4 << 20, Duration::from_secs(16));
-        assert_eq!(state.upload_time(1), Duration::from_secs(32));
+        assert_eq!(state.upload_time(1 << 20), Duration::from_secs(32));
+        assert_eq!(state.upload_time(4 << 10), Duration::from_millis(250));
     }
 }

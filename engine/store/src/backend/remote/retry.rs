@@ -117,7 +117,10 @@ impl Retry {
     }
 
     /// Sends the request, and resends it whenever it has stalled. Returns `None` at the deadline.
-    async fn first_response<F: Future>(&mut self, attempt: &mut impl FnMut() -> F) -> Option<F::Output> {
+    async fn first_response<T, F>(&mut self, attempt: &mut impl FnMut() -> F) -> Option<Response<T>>
+    where
+        F: Future<Output = Response<T>>,
+    {
         let (mut original, mut resent) = (Attempt::new(attempt(), false), None);
         let mut stall = self.timeouts.stall;
         let mut pause = stall.min(self.remaining());
@@ -150,9 +153,10 @@ impl Retry {
         }
     }
 
-    /// The time until the deadline.
+    /// The time until the deadline, which leaves room for a resend after the time of an upload.
     fn remaining(&self) -> Duration {
-        self.timeouts.deadline.saturating_sub(self.started.elapsed())
+        let deadline = self.timeouts.deadline;
+        deadline.max((self.upload_time)() + deadline / 3).saturating_sub(self.started.elapsed())
     }
 
     /// Waits before the next attempt, or fails if there is none. `None` means that the deadline interrupted the last
@@ -177,19 +181,23 @@ impl Retry {
     }
 }
 
-impl<F: Future> Attempt<F> {
+impl<T, F: Future<Output = Response<T>>> Attempt<F> {
     fn new(response: F, is_resent: bool) -> Attempt<F> {
         let status = Arc::new(AttemptStatus { is_resent, progress: Mutex::default() });
         Attempt { response: Box::pin(STATUS.scope(status.clone(), response)), status, sent: Instant::now() }
     }
 
-    /// The response to this attempt or to `other`, whichever is first.
-    async fn or(&mut self, other: &mut Option<Attempt<F>>) -> F::Output {
+    /// The response to this attempt or to `other`, whichever is first. A transient failure of `other` only ends that,
+    /// because a service may throttle it for the very reason that this one is still running.
+    async fn or(&mut self, other: &mut Option<Attempt<F>>) -> Response<T> {
         let other = async {
-            match other {
-                Some(other) => other.response.as_mut().await,
-                None => pending().await,
+            if let Some(attempt) = other {
+                match attempt.response.as_mut().await {
+                    Err(failure) if failure.is_transient() => *other = None,
+                    response => return response,
+                }
             }
+            pending().await
         };
         tokio::select! {
             biased;
@@ -200,5 +208,34 @@ impl<F: Future> Attempt<F> {
 
     fn progress(&self) -> Option<(Instant, usize)> {
         *self.status.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUTS: Timeouts =
+        Timeouts { deadline: Duration::from_secs(3), stall: Duration::from_millis(10) };
+
+    #[tokio::test]
+    async fn a_throttled_resend_does_not_end_the_original() {
+        let throttled = tokio::sync::Notify::new();
+        let attempt = || async {
+            if is_resent() {
+                throttled.notify_waiters();
+                return Err(Failure::no_response());
+            }
+            throttled.notified().await;
+            tokio::task::yield_now().await;
+            Ok(())
+        };
+        assert!(Retry::new(Request::Put, TIMEOUTS).run(attempt).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn an_upload_that_may_take_until_the_deadline_is_still_resent() {
+        let attempt = || async { if is_resent() { Ok(()) } else { pending().await } };
+        assert!(Retry::upload(TIMEOUTS, || TIMEOUTS.deadline).run(attempt).await.is_ok());
     }
 }
