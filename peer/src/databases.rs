@@ -208,7 +208,7 @@ impl Databases {
     /// Like [`Databases::arrived`], but waits for a specific incarnation, in case the name has been reused.
     ///
     /// # Errors
-    /// As [`Databases::arrived`]; `BASIS_NOT_REACHED` while the name refers to another incarnation on this peer.
+    /// As [`Databases::arrived`], except that a database that this peer has not received yet is `BASIS_NOT_REACHED`.
     pub async fn arrived_as(
         &self,
         name: &str,
@@ -221,10 +221,11 @@ impl Databases {
                 Ok(database) if wanted != Some(database.incarnation) => {}
                 // The damaged database may have been deleted and restored.
                 Err(error) if error.code() == Code::DataLoss && wanted != self.read().incarnation(name) => {}
+                Err(error) if error.code() == Code::DbNotFound => {}
                 found => return found,
             }
             let message =
-                format!("database '{name}' was recreated, and this peer has not received the new one yet");
+                format!("database '{name}' has been created, but this peer has not received it yet");
             Err(Error::new(Code::BasisNotReached, message).with("database", name))
         };
         self.found(name, timeout, find).await

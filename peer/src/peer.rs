@@ -435,6 +435,10 @@ impl Peer {
         if let Some(database) = self.stored(name, Freshness::Current, timeout).await? {
             return Ok(database);
         }
+        // It would never arrive.
+        if !self.selects(name) {
+            return self.databases.get(name);
+        }
         // The load overlaps with the request for the basis.
         let _waiter = self.databases.get(name).is_err().then(|| self.databases.demand.request(name));
         let deadline = Instant::now() + timeout;

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::io::Read;
 use std::path::Path;
 
-use annals_client::{Client, Code, Error};
+use annals_client::{Client, Code, Error, ReadLevel};
 use annals_edn::counted;
 use annals_server::auth::check_change;
 use annals_server::auth::widening::{RESTRICTIONS_VERSION, Transition, with_wildcard};
@@ -194,7 +194,15 @@ async fn add(client: &Client, name: &str, mut rules: Rules, mut lift: Vec<String
         return Err(Error::new(Code::InvalidArgument, message).hint("use another admin credential").into());
     }
     if rules.format == FORMAT_WITHOUT_DELETIONS {
-        rules.mark_missing(&client.list_databases().await?.into_iter().map(|it| it.name).collect());
+        rules.mark_missing(
+            &client
+                .with_read_level(ReadLevel::Session)
+                .list_databases()
+                .await?
+                .into_iter()
+                .map(|it| it.name)
+                .collect(),
+        );
     }
     let mut changes = rules.changes().map_err(|error| prefixed(name, &error))?;
     let current = client.list_access().await?;

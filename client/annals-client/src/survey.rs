@@ -18,6 +18,7 @@ use tonic::{Request, Response};
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MAX_REPORT_BYTES, databases, retry_each};
 use crate::pool::{Pool, is_transient};
+use crate::read_level::ReadLevel;
 
 /// How long to wait for one process before trying the next, so that a hung process does not hide the others.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,12 +28,13 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Lists the databases, sorted by name.
+    /// Lists the databases, sorted by name. A transactor catches up first only at the default read level, and a peer
+    /// server always.
     ///
     /// # Errors
     /// `UNREACHABLE`.
     pub async fn list_databases(&self) -> Result<Vec<v1::DatabaseInfo>> {
-        list_from(self.shared.catalog()).await
+        list_from(self.shared.catalog(), self.level).await
     }
 
     /// Lists the databases with every transaction that was acknowledged before the call. Returns `None` if the
@@ -129,7 +131,7 @@ impl Client {
         let answers = match pool.ask_all(ATTEMPT_TIMEOUT, ask).await {
             // A server takes longer if it must open the databases of a store.
             Err(_) if started.elapsed() >= ATTEMPT_TIMEOUT && is_alive(pool).await => {
-                return list_from(pool).await;
+                return list_from(pool, self.level).await;
             }
             answers => answers?,
         };
@@ -174,8 +176,11 @@ impl Client {
     }
 }
 
-async fn list_from(pool: &Pool) -> Result<Vec<v1::DatabaseInfo>> {
-    let list = |channel, request| async move { databases(channel).list_databases(request).await };
+async fn list_from(pool: &Pool, level: ReadLevel) -> Result<Vec<v1::DatabaseInfo>> {
+    let list = |channel, request| async move {
+        let request = if matches!(level, ReadLevel::Linearizable) { linearizable(request) } else { request };
+        databases(channel).list_databases(request).await
+    };
     Ok(retry_each(pool, DEFAULT_TIMEOUT, ATTEMPT_TIMEOUT, &v1::ListDatabasesRequest {}, list)
         .await?
         .databases)

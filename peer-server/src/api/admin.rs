@@ -37,18 +37,17 @@ impl Api {
                 Some(_) => 0,
             },
         });
-        let mut status = self.status_with(progress.collect());
-        for own in &mut status.peers {
-            own.conditions = Observations::of(&self.peer).conditions();
-            hide_conditions(own, caller);
-        }
-        status
+        self.status_with(caller, progress.collect())
     }
 
     /// Describes this server with these databases.
-    pub(crate) fn status_with(&self, databases: Vec<v1::DatabaseProgress>) -> v1::StatusResponse {
+    pub(crate) fn status_with(
+        &self,
+        caller: &Caller,
+        databases: Vec<v1::DatabaseProgress>,
+    ) -> v1::StatusResponse {
         let group = self.peer.group().borrow().clone();
-        let peer = v1::ProcessStatus {
+        let mut peer = v1::ProcessStatus {
             id: self.id.clone(),
             role: v1::ProcessRole::Peer.into(),
             endpoint: self.endpoint.clone(),
@@ -58,8 +57,10 @@ impl Api {
             reachable: true,
             supported_version: CLUSTER_VERSION,
             databases,
+            conditions: Observations::of(&self.peer).conditions(),
             ..v1::ProcessStatus::default()
         };
+        hide_conditions(&mut peer, caller);
         v1::StatusResponse {
             cluster_id: self.cluster_id.clone(),
             term: group.term,
@@ -75,14 +76,15 @@ impl Api {
     #[cfg(feature = "http")]
     pub(crate) async fn cluster_status(&self, caller: &Caller) -> (v1::StatusResponse, Option<String>) {
         if !self.peer.is_written() {
-            return (self.status_with(Vec::new()), None);
+            return (self.status_with(caller, Vec::new()), None);
         }
         match self.forward.cluster_status(caller).await {
             Ok(status) => (status, None),
             Err(error) => {
                 let unreachable = |endpoint| v1::ProcessStatus { endpoint, ..Default::default() };
                 let members = self.peer.by_likelihood().into_iter().map(unreachable).collect();
-                let status = v1::StatusResponse { members, leader_id: 0, ..self.status_with(Vec::new()) };
+                let status =
+                    v1::StatusResponse { members, leader_id: 0, ..self.status_with(caller, Vec::new()) };
                 (status, Some(format!("no transactor reported its status: {}", error.message())))
             }
         }

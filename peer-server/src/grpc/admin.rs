@@ -15,7 +15,7 @@ impl AdminService for Service {
         if request.get_ref().detail() == v1::StatusDetail::NoDatabases {
             return reply(Ok(v1::StatusResponse {
                 databases_omitted: true,
-                ..self.api.status_with(Vec::new())
+                ..self.api.status_with(&caller(&request)?, Vec::new())
             }));
         }
         reply(self.api.refreshed_status(&caller(&request)?).await)

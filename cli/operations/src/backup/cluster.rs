@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use annals_client::{Client, Code, Error};
+use annals_client::{Client, Code, Error, ReadLevel};
 use annals_db::T;
 use annals_store::{Location, Store};
 use annals_wire::v1;
@@ -72,7 +72,13 @@ impl Cluster {
         if let Ok(Some(all)) = self.client.committed_databases().await {
             return all.databases.iter().map(|info| described(info, current_index(info))).collect();
         }
-        self.client.list_databases().await?.iter().map(|info| described(info, Index::Unknown)).collect()
+        self.client
+            .with_read_level(ReadLevel::Session)
+            .list_databases()
+            .await?
+            .iter()
+            .map(|info| described(info, Index::Unknown))
+            .collect()
     }
 
     /// The last t of a database, or `None` if it has been deleted. Lists the others only if a request fails.

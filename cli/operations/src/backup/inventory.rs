@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::SystemTime;
 
-use annals_client::{Code, Error};
+use annals_client::{Code, Error, ReadLevel};
 use annals_db::Incarnation;
 use annals_db::segment::Hash;
 use annals_store::Store;
@@ -94,7 +94,9 @@ impl Inventory {
     pub async fn of_cluster(Cluster { client, .. }: &Cluster) -> Result<Inventory, Error> {
         let (freshness, all, log_index) = match client.committed_databases().await? {
             Some(all) => (Freshness::Live, all.databases, all.log_index),
-            None => (Freshness::Partial, client.list_databases().await?, 0),
+            None => {
+                (Freshness::Partial, client.with_read_level(ReadLevel::Session).list_databases().await?, 0)
+            }
         };
         let rules = match client.list_access().await {
             // The first release had no access rules.

@@ -9,6 +9,7 @@ use annals_peer_server::{Config, PeerServer};
 use annals_suite::harness::{Folder, PATIENCE, Signal, eventually, signal};
 use annals_transport::Channel;
 use annals_wire::confirmation::quorum_of;
+use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::feed_service_client::FeedServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::{from_status, v1};
@@ -179,6 +180,29 @@ async fn a_later_subscription_starts_at_the_latest_commit() {
     for _ in 0..30 {
         let t = commit(&writer).await;
         assert_eq!(session.subscribe(ITEMS, &[]).next().await.expect("a first result").t, t);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peer_servers_tell_each_other_that_they_have_lost_the_transactors() {
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
+    let (profile, t) = (folder.profile(), commit(&client).await);
+    let servers = Vec::from_iter(profile.endpoints.iter().map(|endpoint| channel(&profile, endpoint)));
+    for server in &servers {
+        assert_eq!(eventually("a read", async || basis(server, value(DATABASE), 0).await).await, t);
+    }
+    signal(Signal::KILL, load::leader(&client).await.pid);
+    for server in &servers {
+        // A server rejects session reads only if another one reports no such condition.
+        let request = v1::StatusRequest { detail: v1::StatusDetail::NoDatabases.into(), whole_group: false };
+        eventually("a condition", async || {
+            let status = AdminServiceClient::new(server.clone()).status(request).await.expect("a status");
+            status.into_inner().peers[0].conditions.pop().ok_or("none")
+        })
+        .await;
+    }
+    for server in &servers {
+        assert_eq!(basis(server, at_least(DATABASE, 0), 0).await.ok(), Some(t));
     }
 }
 

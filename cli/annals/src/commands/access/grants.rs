@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_client::{Client, Code, Edn, Error, Read};
+use annals_client::{Client, Code, Edn, Error, Read, ReadLevel};
 use annals_edn::read_one;
 use annals_operations::failure::Failure;
 use annals_server::auth::widening::{are_equivalent, covers, with_wildcard, without_wildcard};
@@ -151,7 +151,7 @@ pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
 
 /// Checks a policy in the first databases that its grant covers without naming them, and that have its functions.
 async fn warn_of_matching(client: &Client, grant: &v1::Grant, functions: &[String]) {
-    let databases = client.list_databases().await.unwrap_or_default();
+    let databases = client.with_read_level(ReadLevel::Session).list_databases().await.unwrap_or_default();
     let names = databases.iter().map(|database| &database.name);
     let matching = names.filter(|name| covers(grant, name) && !grant.databases.contains(name));
     for database in matching.take(MAX_CHECKED_DATABASES) {
