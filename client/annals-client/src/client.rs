@@ -23,7 +23,7 @@ use crate::profile::Profile;
 use crate::read_level::ReadLevel;
 use crate::results::{Results, Source};
 use crate::routes::Policy;
-use crate::session_basis::{SessionBasis, position};
+use crate::session_basis::{Floor, SessionBasis, position};
 use crate::trace_context::traced;
 use crate::unknown_outcomes::screen;
 use crate::whole_results::WholeResults;
@@ -350,16 +350,12 @@ impl Client {
         timeout: Duration,
     ) -> Result<v1::SyncResponse> {
         let request = v1::SyncRequest { database: database.to_string(), t, timeout_ms: millis(timeout) };
-        let floor = self.shared.basis.of(database).filter(|_| t.is_none());
+        let floor = self.shared.basis.floor(database).filter(|_| t.is_none());
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             databases(channel).sync(request).await
         })
         .await?;
-        self.shared.basis.record(
-            database,
-            position(&response.incarnation, response.t, response.mark),
-            floor.as_ref(),
-        );
+        self.shared.basis.record(database, position(&response.incarnation, response.t, response.mark), floor);
         Ok(response)
     }
 
@@ -389,11 +385,11 @@ impl Client {
     }
 
     /// Records the basis of a read. The writes of a transaction are not committed, and have the t after its snapshot.
-    pub(crate) fn note_read(&self, database: &str, mut basis: v1::Position, floor: Option<v1::Position>) {
+    pub(crate) fn note_read(&self, database: &str, mut basis: v1::Position, floor: Option<Floor>) {
         if self.transaction.as_ref().is_some_and(|read| !read.state.writes.is_empty()) {
             (basis.t, basis.mark) = (basis.t.saturating_sub(1), 0);
         }
-        self.shared.basis.record(database, basis, floor.as_ref());
+        self.shared.basis.record(database, basis, floor);
     }
 
     /// The database value for a request: the view at the read level, or at the fixed basis of a speculation.

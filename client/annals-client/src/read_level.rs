@@ -7,6 +7,7 @@ use annals_wire::v1;
 use annals_wire::v1::read_level::Level;
 
 use crate::client::{Client, Read, millis};
+use crate::session_basis::Floor;
 use crate::{Code, Error, Result};
 
 /// What a read is guaranteed to see. Every level includes the client's own writes.
@@ -75,16 +76,16 @@ impl Client {
         (level, required.cloned().or(seen).unwrap_or_default())
     }
 
-    /// The position that `read` includes unless it is lost, if the read guarantees that. It must be taken before the
+    /// The positions that `read` includes unless they are lost, if it guarantees that. They must be taken before the
     /// request is built, or a concurrent write would look lost.
-    pub(crate) fn floor_of(&self, database: &str, read: &Read) -> Option<v1::Position> {
+    pub(crate) fn floor_of(&self, database: &str, read: &Read) -> Option<Floor> {
         let is_current = read.with.basis_t.is_none() && self.transaction.is_none();
         self.floor(database).filter(|_| is_current)
     }
 
     /// Like [`Client::floor_of`], for any read of the current state.
-    pub(crate) fn floor(&self, database: &str) -> Option<v1::Position> {
-        self.shared.basis.of(database).filter(|_| !matches!(self.level, ReadLevel::MaxStaleness(_)))
+    pub(crate) fn floor(&self, database: &str) -> Option<Floor> {
+        self.shared.basis.floor(database).filter(|_| !matches!(self.level, ReadLevel::MaxStaleness(_)))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::connections::{Lease, Link};
 use crate::idle_results::{Event, Events, ResultStream};
 use crate::pool::GRACE;
 use crate::routes::RouteId;
-use crate::session_basis::position;
+use crate::session_basis::{Floor, position};
 use crate::trace_context::traced;
 use crate::whole_results::WholeResults;
 
@@ -66,7 +66,7 @@ pub struct Results {
     route: RouteId,
     lease: Lease,
     /// What the first header must include; see [`Client::floor_of`].
-    floor: Option<v1::Position>,
+    floor: Option<Floor>,
 }
 
 impl Results {
@@ -74,7 +74,7 @@ impl Results {
         client: Client,
         database: &str,
         mut source: Source,
-        floor: Option<v1::Position>,
+        floor: Option<Floor>,
     ) -> Result<Results> {
         let deadline = Instant::now() + timeout_of(source.options_mut());
         let mut results = Results {

@@ -14,12 +14,23 @@ pub(crate) struct SessionBasis(Mutex<HashMap<String, Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    newest: Position,
-    /// The greatest lesser position that was recorded after `newest`. It takes over if that turns out to be lost.
-    behind: Option<Position>,
+    /// In the order of arrival, and only those with a greater t than all later ones. The first is the newest.
+    observations: Vec<Observation>,
+    /// How many positions have been recorded.
+    count: u64,
     /// When the last write was acknowledged.
     written: Option<Instant>,
 }
+
+struct Observation {
+    position: Position,
+    /// [`Seen::count`] after it was recorded.
+    number: u64,
+}
+
+/// The positions of a database that a client had seen at the start of a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Floor(u64);
 
 /// The position in the fields of a response.
 pub(crate) fn position(incarnation: &Bytes, t: u64, mark: u64) -> Position {
@@ -29,7 +40,12 @@ pub(crate) fn position(incarnation: &Bytes, t: u64, mark: u64) -> Position {
 impl SessionBasis {
     /// The position in the most recently seen database with this name.
     pub(crate) fn of(&self, name: &str) -> Option<Position> {
-        self.all().get(name).map(|seen| seen.newest.clone())
+        Some(self.all().get(name)?.observations.first()?.position.clone())
+    }
+
+    /// What has been seen so far.
+    pub(crate) fn floor(&self, name: &str) -> Option<Floor> {
+        self.all().get(name).map(|seen| Floor(seen.count))
     }
 
     /// The time since the last write. A state that is at most this old includes it.
@@ -38,16 +54,16 @@ impl SessionBasis {
     }
 
     /// Like [`SessionBasis::record`], for a write of this client.
-    pub(crate) fn record_write(&self, name: &str, position: Position, floor: Option<&Position>) {
+    pub(crate) fn record_write(&self, name: &str, position: Position, floor: Option<Floor>) {
         self.record(name, position, floor);
         if let Some(seen) = self.all().get_mut(name) {
             seen.written = Some(Instant::now());
         }
     }
 
-    /// Records the position of a response. `floor` is the result of [`SessionBasis::of`] at the start of its call, if
+    /// Records the position of a response. `floor` is the result of [`SessionBasis::floor`] at the start of its call, if
     /// the response must include that unless it is lost.
-    pub(crate) fn record(&self, name: &str, position: Position, floor: Option<&Position>) {
+    pub(crate) fn record(&self, name: &str, position: Position, floor: Option<Floor>) {
         // The query did not read a database.
         if position.incarnation.is_empty() {
             return;
@@ -55,7 +71,7 @@ impl SessionBasis {
         let mut all = self.all();
         match all.get_mut(name) {
             Some(seen) => seen.record(position, floor),
-            None => drop(all.insert(name.to_owned(), Seen { newest: position, ..Seen::default() })),
+            None => all.entry(name.to_owned()).or_default().record(position, floor),
         }
     }
 
@@ -65,18 +81,19 @@ impl SessionBasis {
 }
 
 impl Seen {
-    fn record(&mut self, position: Position, floor: Option<&Position>) {
-        if position.incarnation != self.newest.incarnation || position.t > self.newest.t {
-            (self.newest, self.behind) = (position, None);
-        } else if position.t < self.newest.t {
-            let behind = self.behind.take().filter(|behind| behind.t > position.t).unwrap_or(position);
-            match floor == Some(&self.newest) {
-                true => self.newest = behind,
-                false => self.behind = Some(behind),
+    /// Keeps the later positions of the same incarnation, except those in `floor`, which a rollback has lost.
+    fn record(&mut self, mut position: Position, floor: Option<Floor>) {
+        self.observations.retain(|Observation { position: known, number }| {
+            if known.incarnation != position.incarnation {
+                return false;
             }
-        } else if position.mark != 0 {
-            self.newest.mark = position.mark;
-        }
+            if known.t == position.t && position.mark == 0 {
+                position.mark = known.mark;
+            }
+            known.t > position.t && floor.is_none_or(|Floor(count)| *number > count)
+        });
+        self.count += 1;
+        self.observations.push(Observation { position, number: self.count });
     }
 }
 
@@ -103,14 +120,26 @@ mod tests {
     #[test]
     fn only_a_lost_position_is_given_up_and_concurrent_writes_are_kept() {
         let bases = SessionBasis::default();
+        bases.record("shop", at(1, 1), None);
+        let before_30 = bases.floor("shop");
         bases.record("shop", at(1, 30), None);
-        // This call started before t 30 was seen.
-        bases.record("shop", at(1, 2), Some(&at(1, 1)));
+        bases.record("shop", at(1, 2), before_30);
         assert_eq!(bases.of("shop"), Some(at(1, 30)));
+        let before_the_write = bases.floor("shop");
         bases.record_write("shop", at(1, 5), None);
         for _concurrent_read in 0..2 {
-            bases.record("shop", at(1, 4), Some(&at(1, 30)));
+            bases.record("shop", at(1, 4), before_the_write);
             assert_eq!(bases.of("shop"), Some(at(1, 5)));
         }
+    }
+
+    #[test]
+    fn one_response_gives_up_every_lost_position() {
+        let bases = SessionBasis::default();
+        for t in [30, 29, 28] {
+            bases.record("shop", at(1, t), None);
+        }
+        bases.record("shop", at(1, 4), bases.floor("shop"));
+        assert_eq!(bases.of("shop"), Some(at(1, 4)));
     }
 }

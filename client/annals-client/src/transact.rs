@@ -17,7 +17,7 @@ use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, millis, retry, retry_over};
 use crate::connections::{Link, track};
 use crate::results::rows_of;
-use crate::session_basis::position;
+use crate::session_basis::{Floor, position};
 use crate::unknown_outcomes::UnknownOutcomes;
 
 /// The id of a transaction: 16 bytes chosen by the client. Requests with the same id and data are applied only once.
@@ -150,7 +150,7 @@ impl Client {
             answer_bytes: MESSAGE_BYTES as u32,
             ..request
         };
-        let (deadline, floor) = (Instant::now() + timeout, self.shared.basis.of(database));
+        let (deadline, floor) = (Instant::now() + timeout, self.shared.basis.floor(database));
         let attempts = &CommitAttempts::new(id, &self.shared.peers.unknown_outcomes);
         let answer = retry_over(
             self.shared.peers.attempts(deadline),
@@ -174,22 +174,18 @@ impl Client {
     }
 
     /// Returns the report in a response and records its basis, so that later reads see the transaction. `floor` is
-    /// the client's position before the transaction was sent, if that is known.
+    /// what the client had seen before the transaction was sent, if that is known.
     pub(crate) fn committed(
         &self,
         database: &str,
         response: v1::TransactResponse,
-        floor: Option<v1::Position>,
+        floor: Option<Floor>,
     ) -> Result<Report> {
         let report = response
             .report
             .ok_or_else(|| Error::new(Code::Internal, "the response does not include a report"))?;
         let floor = floor.filter(|_| !response.replayed);
-        self.shared.basis.record_write(
-            database,
-            position(&report.incarnation, report.t, report.mark),
-            floor.as_ref(),
-        );
+        self.shared.basis.record_write(database, position(&report.incarnation, report.t, report.mark), floor);
         self.note_commit(database, report.t);
         Report::of(report, response.replayed)
     }

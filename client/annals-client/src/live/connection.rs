@@ -15,7 +15,7 @@ use super::update::Update;
 use crate::client::{ROW_FORMAT, Read, live_service, millis};
 use crate::connections::{Link, may_have_acted};
 use crate::reconnect::{Reconnector, Responses, first_response, next_response};
-use crate::session_basis::position;
+use crate::session_basis::{Floor, position};
 use crate::{Kind, Result};
 
 /// A call that has responded.
@@ -124,7 +124,7 @@ async fn receive(
     shared: &Shared,
     mut response: v1::LiveResponse,
     mut responses: Responses<v1::LiveResponse>,
-    mut floor: Option<v1::Position>,
+    mut floor: Option<Floor>,
 ) -> Result<Status> {
     let mut update = Update::default();
     loop {

@@ -12,7 +12,7 @@ use super::update::{Change, Update, error_of};
 use super::{ConnectionState, LiveOptions, MAX_BYTES_IN_FLIGHT, Rows, Scope, Subject};
 use crate::Result;
 use crate::client::Client;
-use crate::session_basis::{SessionBasis, position};
+use crate::session_basis::{Floor, SessionBasis, position};
 use crate::transact::{Report, TxId, outcome};
 
 /// One session.
@@ -95,16 +95,11 @@ impl Shared {
 
     /// Applies a complete update. Consumers need the lock to see any of it, so it is atomic for them. `floor` is
     /// what the update must include; see [`Client::floor`].
-    pub(super) fn apply(
-        &self,
-        update: Update,
-        advance: v1::LiveAdvance,
-        floor: Option<v1::Position>,
-    ) -> Result<()> {
+    pub(super) fn apply(&self, update: Update, advance: v1::LiveAdvance, floor: Option<Floor>) -> Result<()> {
         let record =
             if update.outcomes.is_empty() { SessionBasis::record } else { SessionBasis::record_write };
         let basis = position(&advance.incarnation, advance.basis_t, advance.mark);
-        record(&self.client.shared.basis, &self.database, basis, floor.as_ref());
+        record(&self.client.shared.basis, &self.database, basis, floor);
         let mut state = self.state();
         for change in update.changes {
             // A subscription that was just removed can still be mentioned.
