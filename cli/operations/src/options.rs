@@ -305,6 +305,8 @@ pub enum ExportFormat {
 pub enum Language {
     Typescript,
     Python,
+    Go,
+    Java,
 }
 
 impl ExportFormat {

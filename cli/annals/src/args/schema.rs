@@ -26,7 +26,7 @@ pub enum SchemaCommand {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Print the types of entities and transactions, for a type checker
+    /// Print the types of entities and transactions, for a type checker or a compiler
     Types {
         /// The database
         #[arg(required_unless_present = "file")]
@@ -37,6 +37,9 @@ pub enum SchemaCommand {
         /// The language of the module
         #[arg(long, value_enum)]
         language: Language,
+        /// The package of Go or Java code [default: 'schema' in Go, and none in Java]
+        #[arg(long, value_name = "NAME")]
+        package: Option<String>,
     },
 }
 

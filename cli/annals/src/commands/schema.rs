@@ -37,12 +37,12 @@ pub async fn run(connect: impl FnOnce() -> Result<Client, Error>, command: Schem
         SchemaCommand::Apply { schema, yes } => {
             return apply(&wanted(&schema)?, &connect()?, &schema, yes).await;
         }
-        SchemaCommand::Types { database, file, language } => {
+        SchemaCommand::Types { database, file, language, package } => {
             let definitions = match file {
                 Some(path) => read(&path)?,
                 None => installed(&connect()?, &database.unwrap_or_default()).await?,
             };
-            print(types::module(&definitions, language))?;
+            print(types::module(&definitions, language, package.as_deref())?)?;
         }
     }
     Ok(ExitCode::SUCCESS)

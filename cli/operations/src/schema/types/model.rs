@@ -1,11 +1,12 @@
 //! What the generated modules of all languages describe, in the order in which they are written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use annals_edn::Edn;
 use annals_files::Type;
 
-use crate::schema::definition::{DOC, Definition, Definitions, FUNCTION, MEMBERS};
+use super::text::{Names, pascal_case};
+use crate::schema::definition::{DOC, Definition, Definitions, FUNCTION, MEMBERS, TARGET};
 
 /// A schema, as a transaction or a pull sees it.
 pub struct Model {
@@ -27,12 +28,36 @@ pub struct Field {
     pub many: bool,
     pub unique: bool,
     pub component: bool,
+    pub composite: bool,
     /// A composite can be given only to identify its entity.
     pub writable: bool,
     /// For a reference, the name of its reverse attribute.
     pub reverse: Option<String>,
     /// For a reference to enumerated values, the name of their type.
     pub enumeration: Option<String>,
+    /// For a reference to the entities of one namespace, the name of their type.
+    pub target: Option<String>,
+}
+
+/// A field of a Go struct, or a component of a Java record.
+pub struct Member<'a> {
+    /// Its name in Pascal case, which is unique in its type.
+    pub name: String,
+    /// Its key in a pull.
+    pub key: &'a str,
+    pub doc: &'a str,
+    pub value: Value<'a>,
+    pub many: bool,
+    /// Whether a transaction omits it, because the database derives it.
+    pub read_only: bool,
+}
+
+/// The type of one value of a [`Member`].
+pub enum Value<'a> {
+    /// A reference has this form if its target is not known.
+    Plain(&'a Type),
+    Enum(&'a str),
+    Entity(&'a str),
 }
 
 pub struct Namespace {
@@ -68,6 +93,7 @@ impl Model {
             let Some(mut field) = Field::of(definition, definitions) else { continue };
             if field.value_type == Type::Ref {
                 field.enumeration = enumeration(definition, &enums, &entities);
+                field.target = target(definition, &entities);
             }
             fields.push(field);
         }
@@ -81,6 +107,36 @@ impl Model {
 
     pub fn fields_in(&self, namespace: &Namespace) -> Vec<&Field> {
         self.fields.iter().filter(|field| field.namespace == namespace.name).collect()
+    }
+
+    /// The attributes of `namespace`, and then the reverse references that lead to it. `id_name` is reserved.
+    pub fn members(&self, namespace: &Namespace, id_name: &str) -> Vec<Member<'_>> {
+        let (mut names, mut members) = (Names::without(&[id_name]), Vec::new());
+        for field in self.fields_in(namespace) {
+            let value = match (&field.enumeration, &field.target) {
+                (Some(name), _) => Value::Enum(name),
+                (None, Some(name)) => Value::Entity(name),
+                (None, None) => Value::Plain(&field.value_type),
+            };
+            let (name, read_only) =
+                (names.take(pascal_case(field.own_name())), field.composite || !field.writable);
+            members.push(Member {
+                name,
+                key: &field.name,
+                doc: &field.doc,
+                value,
+                many: field.many,
+                read_only,
+            });
+        }
+        for field in self.writable().filter(|field| field.target.as_ref() == Some(&namespace.type_name)) {
+            let owner = self.entities.iter().find(|owner| owner.name == field.namespace);
+            let (Some(owner), Some(key)) = (owner, &field.reverse) else { continue };
+            let name = names.take(format!("{}By{}", pascal_case(&owner.name), pascal_case(field.own_name())));
+            let value = Value::Entity(&owner.type_name);
+            members.push(Member { name, key, doc: "", value, many: !field.component, read_only: true });
+        }
+        members
     }
 
     /// The names of the `wanted` attributes, by the type that `type_of` gives them.
@@ -98,6 +154,10 @@ impl Model {
 }
 
 impl Field {
+    fn own_name(&self) -> &str {
+        own_name(&self.name)
+    }
+
     fn built_in(name: &str, value_type: Type) -> Field {
         Field {
             name: name.to_owned(),
@@ -107,9 +167,11 @@ impl Field {
             many: false,
             unique: false,
             component: false,
+            composite: false,
             writable: true,
             reverse: None,
             enumeration: None,
+            target: None,
         }
     }
 
@@ -136,10 +198,12 @@ impl Field {
             many: attribute.many,
             unique: attribute.unique.is_some(),
             component: attribute.component,
+            composite: attribute.composite,
             // As a key, a name with a leading underscore is a reverse attribute.
             writable: (!attribute.composite || attribute.unique.is_some()) && !ident.name().starts_with('_'),
             reverse: (value_type == Type::Ref).then_some(reverse),
             enumeration: None,
+            target: None,
             value_type,
         })
     }
@@ -167,28 +231,32 @@ fn namespaces(sorted: &[&Definition], kinds: &[&str], suffix: &str) -> Vec<Names
         let members = groups.entry(definition.ident.namespace().unwrap_or_default().to_owned()).or_default();
         members.push((definition.ident.as_str().to_owned(), doc(definition)));
     }
-    let mut taken: BTreeSet<String> = BTreeSet::new();
-    let mut namespaces = Vec::new();
-    for (name, members) in groups {
-        let base = identifier(&name) + suffix;
-        let (mut type_name, mut count) = (base.clone(), 1);
-        while !taken.insert(type_name.clone()) {
-            count += 1;
-            type_name = format!("{base}{count}");
-        }
-        namespaces.push(Namespace { name, type_name, members });
-    }
-    namespaces
+    let mut names = Names::default();
+    let namespace = |(name, members): (String, _)| Namespace {
+        type_name: names.take(pascal_case(&name) + suffix),
+        name,
+        members,
+    };
+    groups.into_iter().map(namespace).collect()
 }
 
-/// `OrderLine` for `order.line`. Only ASCII is kept, because languages differ in the other letters that they allow.
-fn identifier(namespace: &str) -> String {
-    let mut name = String::new();
-    for word in namespace.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()) {
-        name.push_str(&word[..1].to_ascii_uppercase());
-        name.push_str(&word[1..]);
-    }
-    if name.starts_with(|c: char| c.is_ascii_alphabetic()) { name } else { format!("Other{name}") }
+/// An ident without its namespace.
+pub fn own_name(ident: &str) -> &str {
+    ident.split_once('/').map_or(ident, |(_, name)| name)
+}
+
+/// The entities of a checked reference have its target attribute. By convention, those of `:order/lines` are otherwise in
+/// the namespace `order.lines`, `order.line`, `lines` or `line`.
+fn target(attribute: &Definition, entities: &[Namespace]) -> Option<String> {
+    let (whole, own) = (attribute.ident.as_str().replace('/', "."), attribute.ident.name());
+    let names = match attribute.get(TARGET).and_then(Edn::as_keyword).filter(|it| it.as_str() != "db/id") {
+        Some(target) => vec![target.namespace().unwrap_or_default()],
+        None => Vec::from_iter(
+            [whole.as_str(), own].into_iter().flat_map(|it| [it, it.strip_suffix('s').unwrap_or(it)]),
+        ),
+    };
+    let found = names.iter().find_map(|name| entities.iter().find(|namespace| namespace.name == *name))?;
+    Some(found.type_name.clone())
 }
 
 /// A schema does not say what a reference refers to. By convention, the values of `:order/status` are in the namespace
