@@ -3,6 +3,8 @@ package annals
 import (
 	"encoding"
 	"fmt"
+	"iter"
+	"maps"
 	"math/big"
 	"reflect"
 	"slices"
@@ -10,6 +12,22 @@ import (
 	"sync"
 	"unicode"
 )
+
+const (
+	idKey    = "db/id"
+	identKey = "db/ident"
+)
+
+// Into returns a pulled entity as a struct, as [Database.Pull] would fill it.
+func Into[T any](entity Entity) (filled T, err error) {
+	if entity == nil {
+		return filled, ErrNoResult
+	}
+	if err = store(&filled, entity); err != nil {
+		return filled, invalid("%w", err)
+	}
+	return filled, nil
+}
 
 // store assigns a decoded value to the variable that pointer refers to.
 func store(pointer, value any) error {
@@ -53,6 +71,8 @@ func assign(to reflect.Value, value any) error {
 		return assignStruct(to, entity)
 	case isEntity && kind == reflect.Map && to.Type().Key().Kind() == reflect.String:
 		return assignMap(to, entity)
+	case isEntity:
+		return assignReference(to, entity)
 	case from.Kind() == reflect.Slice && (kind == reflect.Slice || kind == reflect.Array && to.Len() == from.Len()):
 		return assignElements(to, from)
 	default:
@@ -79,6 +99,23 @@ func asEntity(value any) (Entity, bool) {
 	}
 	return entity, len(entity) == len(pairs)
 }
+
+// assignReference stores the id of a reference in an integer, and its ident in an enum.
+func assignReference(to reflect.Value, entity Entity) error {
+	_, parsesText := to.Addr().Interface().(encoding.TextUnmarshaler)
+	switch isEnum := parsesText || to.Kind() == reflect.String; {
+	case isEnum && entity[identKey] != nil:
+		return assign(to, entity[identKey])
+	case isEnum:
+		return fmt.Errorf("cannot store a reference in %s; pull its :db/ident", to.Type())
+	case isBare(entity) && (to.CanInt() || to.CanUint()):
+		return assign(to, entity[idKey])
+	}
+	return fmt.Errorf("cannot store an entity in %s", to.Type())
+}
+
+// isBare recognizes a reference that was pulled without a subpattern, and an id without facts.
+func isBare(entity Entity) bool { return len(entity) == 1 && entity[idKey] != nil }
 
 // assignText serves destinations that parse text, such as the decimal types of other packages.
 func assignText(to reflect.Value, value any) error {
@@ -115,7 +152,7 @@ func assignMap(to reflect.Value, entity Entity) error {
 	return nil
 }
 
-// assignStruct ignores keys without a field, as a pull of [*] may return any.
+// assignStruct ignores keys without a field, as a pull of [*] may return any. That does not include reverse references.
 func assignStruct(to reflect.Value, entity Entity) error {
 	fields := fieldsOf(to.Type())
 	filledBy := make([]string, len(fields))
@@ -123,8 +160,13 @@ func assignStruct(to reflect.Value, entity Entity) error {
 		to.FieldByIndex(f.index).SetZero()
 	}
 	for key, value := range entity {
-		at := findField(fields, key)
-		if at < 0 {
+		at := findField(fields, key, maps.Keys(entity))
+		switch {
+		case at < 0 && isReverse(key):
+			return fmt.Errorf("%s has no field for the reverse reference %s; add a tag", to.Type(), key)
+		case at < 0 && isBare(entity):
+			return fmt.Errorf("%s has no field for an entity that has only db/id; pull it with a subpattern", to.Type())
+		case at < 0:
 			continue
 		}
 		if filledBy[at] != "" {
@@ -149,6 +191,8 @@ type field struct {
 	tag       string
 	name      string // simplified
 	omitEmpty bool
+	readOnly  bool
+	mayHoldID bool
 }
 
 var fieldCache sync.Map // reflect.Type to []field
@@ -168,22 +212,51 @@ func fieldsOf(t reflect.Type) []field {
 				fields = append(fields, inner)
 			}
 		case tag != "-" && f.IsExported():
-			fields = append(fields, field{f.Index, tag, simplify(f.Name), options == "omitempty"})
+			fields = append(fields, field{f.Index, tag, simplify(f.Name), options == "omitempty", options == "readonly", mayHoldID(f.Type)})
 		}
 	}
 	fieldCache.Store(t, fields)
 	return fields
 }
 
-// findField returns the position of the field for an attribute or column, or -1. A field that is tagged with one
-// attribute never receives another, but does receive a column such as ?code that matches its name.
-func findField(fields []field, key string) int {
-	if at := slices.IndexFunc(fields, func(f field) bool { return f.tag == key }); at >= 0 {
+func mayHoldID(t reflect.Type) bool {
+	switch {
+	case t.Kind() == reflect.Pointer:
+		return mayHoldID(t.Elem())
+	case isNullable(t):
+		return mayHoldID(t.Field(0).Type)
+	}
+	return t.Kind() != reflect.String && t.Kind() != reflect.Array
+}
+
+// findField returns the position of the field for one of the attributes or columns in keys, or -1. A field that is
+// tagged with one attribute never receives another, but does receive a column such as ?code that matches its name.
+func findField(fields []field, key string, keys iter.Seq[string]) int {
+	if at := slices.IndexFunc(fields, func(f field) bool { return f.tag == key }); at >= 0 || isReverse(key) {
 		return at
+	}
+	if key == idKey {
+		return findIDField(fields, keys)
 	}
 	name, qualified := simplify(key), strings.Contains(key, "/")
 	return slices.IndexFunc(fields, func(f field) bool { return f.name == name && (f.tag == "" || !qualified) })
 }
+
+// findIDField returns the field DBID, or else ID unless that is for an attribute such as order/id.
+func findIDField(fields []field, keys iter.Seq[string]) int {
+	if at := slices.IndexFunc(fields, func(f field) bool { return f.name == "dbid" && f.tag == "" }); at >= 0 {
+		return at
+	}
+	at := slices.IndexFunc(fields, func(f field) bool { return f.name == "id" && f.tag == "" && f.mayHoldID })
+	for key := range keys {
+		if at >= 0 && key != idKey && findField(fields, key, keys) == at {
+			return -1
+		}
+	}
+	return at
+}
+
+func isReverse(key string) bool { return strings.HasPrefix(key[strings.IndexByte(key, '/')+1:], "_") }
 
 // simplify removes the namespace, case and punctuation.
 func simplify(name string) string {

@@ -46,6 +46,25 @@ func TestNestedPullsFillStructs(t *testing.T) {
 	fails(t, errorOf(annals.One[node](pull("[:node/size]"))), annals.InvalidArgument)
 }
 
+func TestAWildcardFindsNoDeletedEntity(t *testing.T) {
+	db := tree(t)
+	leaf := must(annals.One[int64](db.Query(ctx, "[:find ?e :where [?e :node/size]]")))
+	must(db.Transact(ctx, annals.RetractEntity(leaf)))
+	var found struct{ ID int64 }
+	for _, pattern := range []string{"[*]", "[:db/id * {:node/parent [*]}]", "[{:node/parent [*]} * :db/id]"} {
+		equal(t, db.Pull(ctx, pattern, leaf, &found), annals.ErrNoResult)
+	}
+	equal(t, db.Pull(ctx, "[:db/id {:node/parent [*]}]", leaf, &found), nil)
+}
+
+func TestTheEntityIDDoesNotFillAnIDOfAnotherType(t *testing.T) {
+	type order struct {
+		ID   *string
+		Note string
+	}
+	equal(t, must(annals.Into[order](annals.Entity{"db/id": int64(7), "order/note": "a"})), order{Note: "a"})
+}
+
 func TestNilIsANilPointerInAColumnOfAnyType(t *testing.T) {
 	db := tree(t)
 	echoWithNil(t, db, "a")

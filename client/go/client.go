@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"annals.example/annals/internal/pb"
@@ -19,7 +18,6 @@ type Client struct {
 	level   ReadLevel
 
 	seen       observations
-	changed    atomic.Pointer[string] // the database that was last created or deleted
 	unknownIDs unknownIDs
 }
 
@@ -122,7 +120,6 @@ func (c *Client) CreateDatabase(ctx context.Context, name string, options ...Cre
 	} else if err != nil {
 		return nil, call.catalogOutcome(err)
 	}
-	c.changed.Store(&name)
 	c.seen.record(name, basis{incarnation: response.Database.GetIncarnation(), t: response.Database.GetT()}, 0)
 	return c.Database(name), nil
 }
@@ -134,25 +131,15 @@ func (c *Client) DeleteDatabase(ctx context.Context, name string) error {
 	if err != nil && !(errors.Is(err, DBNotFound) && call.inDoubt) {
 		return call.catalogOutcome(err)
 	}
-	c.changed.Store(&name)
 	// No database has this incarnation, so a peer server that still knows the name catches up before it reads.
 	c.seen.record(name, basis{incarnation: make([]byte, 16)}, 0)
 	return nil
 }
 
-// ListDatabases returns the names of all databases in order.
+// ListDatabases returns the names of all databases in order. The list is linearizable at every read level.
 func (c *Client) ListDatabases(ctx context.Context) ([]string, error) {
 	var response pb.ListDatabasesResponse
 	call := c.pool.call(ctx, c.timeout, "/annals.v1.DatabaseService/ListDatabases", nil)
-	if name := c.changed.Load(); name != nil {
-		// The request has no read level, so first make the server catch up with this client's change.
-		catchUp := c.pool.call(ctx, c.timeout, "/annals.v1.DatabaseService/Sync", nil)
-		err := catchUp.unary(&pb.SyncRequest{Database: *name}, &pb.SyncResponse{})
-		if err != nil && !errors.Is(err, DBNotFound) {
-			return nil, err
-		}
-		call.ticket.route = catchUp.ticket.route
-	}
 	if err := call.unary(&pb.ListDatabasesRequest{}, &response); err != nil {
 		return nil, err
 	}

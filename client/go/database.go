@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -147,9 +149,11 @@ func (db *Database) explain(ctx context.Context, query string, args []any, analy
 }
 
 // Pull stores the attributes that pattern selects in the struct or map that dest points to. The entity is an id,
-// a [Keyword] or a [Lookup]. Pull returns [ErrNoResult] if the pattern finds nothing.
+// a [Keyword] or a [Lookup]. Pull returns [ErrNoResult] if the pattern finds nothing. For a struct, that includes
+// a wildcard on an id without facts.
 func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) error {
-	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
+	needsFacts := func() bool { return isStruct(reflect.TypeOf(dest)) && wildcard.MatchString(pattern) }
+	return db.readEntity(entity, dest, needsFacts, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.PullRequest{Database: value, Pattern: pattern, EntityRefs: refs, AnswerBytes: maxMessageBytes}
 		response := &pb.PullResponse{}
 		call := db.call(ctx, "/annals.v1.QueryService/Pull", texts{{"pattern", pattern}})
@@ -159,7 +163,8 @@ func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) 
 
 // Entity is like [Database.Pull] for all attributes. References to entities that have an ident are keywords.
 func (db *Database) Entity(ctx context.Context, entity, dest any) error {
-	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
+	needsFacts := func() bool { return true }
+	return db.readEntity(entity, dest, needsFacts, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.EntityRequest{Database: value, EntityRefs: refs, AnswerBytes: maxMessageBytes}
 		response := &pb.EntityResponse{}
 		return response, db.call(ctx, "/annals.v1.QueryService/Entity", nil).pull("[*]", request, response)
@@ -172,7 +177,15 @@ type entityResponse interface {
 	GetValues() []*pb.Value
 }
 
-func (db *Database) readEntity(entity, dest any, send func(*pb.DatabaseValue, []*pb.EntityRef) (entityResponse, error)) error {
+// wildcard matches a pattern with a * before its first nested form, or after its last.
+var wildcard = regexp.MustCompile(`^\s*\[([^\[{(]*[\s,])?\*[\s,\]\[{(]|[\s,\]})]\*([\s,][^\]})]*)?\]\s*$`)
+
+func isStruct(t reflect.Type) bool {
+	return t != nil && (t.Kind() == reflect.Struct || t.Kind() == reflect.Pointer && isStruct(t.Elem()))
+}
+
+// readEntity calls needsFacts if it finds only an id, which the server returns whether or not the entity exists.
+func (db *Database) readEntity(entity, dest any, needsFacts func() bool, send func(*pb.DatabaseValue, []*pb.EntityRef) (entityResponse, error)) error {
 	var response entityResponse
 	err := db.read(func(level *pb.ReadLevel) (receipt, error) {
 		ref, err := encodeEntity(entity)
@@ -185,10 +198,10 @@ func (db *Database) readEntity(entity, dest any, send func(*pb.DatabaseValue, []
 	if err != nil {
 		return err
 	}
-	return storeEntity(response.GetValues(), dest)
+	return storeEntity(response.GetValues(), dest, needsFacts)
 }
 
-func storeEntity(values []*pb.Value, dest any) error {
+func storeEntity(values []*pb.Value, dest any, needsFacts func() bool) error {
 	var d decoder
 	if !d.require(len(values) == 1) {
 		return d.err
@@ -197,7 +210,7 @@ func storeEntity(values []*pb.Value, dest any) error {
 	if d.err != nil {
 		return d.err
 	}
-	if value == nil {
+	if entity, _ := value.(Entity); value == nil || isBare(entity) && needsFacts() {
 		return ErrNoResult
 	}
 	if err := store(dest, value); err != nil {

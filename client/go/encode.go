@@ -200,7 +200,7 @@ func structEntries(v reflect.Value) Map {
 	for _, f := range fields {
 		value := v.FieldByIndex(f.index)
 		unset := isNull(value) || value.IsZero() && (f.omitEmpty || nilable(value) || f.tag == "db/id")
-		if f.tag != "" && !unset {
+		if f.tag != "" && !f.readOnly && !unset {
 			entries = append(entries, [2]any{Keyword(f.tag), value.Interface()})
 		}
 	}

@@ -314,7 +314,7 @@ func isRecord(t reflect.Type) bool {
 func (r *Rows) structScanner(row reflect.Value, names []string) (func() error, error) {
 	fields, dest := fieldsOf(row.Type()), make([]any, len(names))
 	for i, name := range names {
-		at := findField(fields, name)
+		at := findField(fields, name, slices.Values(names))
 		if at < 0 {
 			return nil, invalid("%s has no field for the column %s", row.Type(), name).
 				withHint("name the columns with :keys, or tag the field")

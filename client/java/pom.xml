@@ -14,16 +14,16 @@
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <grpc.version>1.86.0</grpc.version>
-    <protobuf.version>4.37.1</protobuf.version>
+    <opentelemetry.version>1.69.1</opentelemetry.version>
+    <!-- A runtime rejects newer generated code, and the application chooses the runtime. This is gRPC's own version. -->
+    <protoc.version>3.25.9</protoc.version>
     <output>${project.basedir}/../../target/clients/java/build</output>
     <!-- The tests are programs that `check` compiles and runs. -->
     <maven.test.skip>true</maven.test.skip>
   </properties>
 
   <dependencies>
-    <dependency>
-      <groupId>com.google.protobuf</groupId><artifactId>protobuf-java</artifactId><version>${protobuf.version}</version>
-    </dependency>
+    <!-- protobuf-java comes with grpc-protobuf. Declared here, it could displace the newer one of another library. -->
     <dependency>
       <groupId>io.grpc</groupId><artifactId>grpc-netty-shaded</artifactId><version>${grpc.version}</version>
     </dependency>
@@ -37,7 +37,7 @@
       <groupId>org.pcollections</groupId><artifactId>pcollections</artifactId><version>5.0.0</version>
     </dependency>
     <dependency>
-      <groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.69.1</version>
+      <groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>${opentelemetry.version}</version>
     </dependency>
   </dependencies>
 
@@ -90,7 +90,7 @@
         <artifactId>protobuf-maven-plugin</artifactId>
         <version>5.1.14</version>
         <configuration>
-          <protoc>${protobuf.version}</protoc>
+          <protoc>${protoc.version}</protoc>
           <sourceDirectories><directory>${output}/proto</directory></sourceDirectories>
         </configuration>
         <executions><execution><goals><goal>generate</goal></goals></execution></executions>

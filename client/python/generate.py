@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 POOL = DescriptorPool()
 '''
-# The output of protoc rejects an older runtime. `check full` tests the oldest one that pyproject.toml allows.
+# The output of protoc rejects an older runtime, so `check` runs this with the protoc of the oldest supported one.
 EDITS = {
     r"from google.protobuf import descriptor_pool .*\n": "from annalsdb._proto import POOL as _POOL\n",
     r"_descriptor_pool.Default\(\)": "_POOL",

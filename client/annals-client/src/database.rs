@@ -120,6 +120,14 @@ impl Db {
         values.pop().ok_or_else(|| Error::new(Code::Internal, "the response does not include a value"))
     }
 
+    /// All attributes of an entity, or nil if it does not exist. References to entities with an ident are keywords.
+    ///
+    /// # Errors
+    /// As [`Client::entity`].
+    pub async fn entity(&self, entity: &Edn) -> Result<Edn> {
+        self.client.existing_entity(&self.name, entity, &self.read).await
+    }
+
     fn derive(&self, change: impl FnOnce(&mut Read)) -> Db {
         let mut derived = self.clone();
         change(&mut derived.read);

@@ -41,9 +41,9 @@ impl Client {
         Results::open(self.clone(), database, Source::IndexPull(request), floor).await
     }
 
-    /// Returns a map for each of `entities`, which are EDN strings, or nil if no such entity exists. The map has all
-    /// attributes, including components, or only those in `keys`. Keys are EDN keywords, and `:p/_friend` selects
-    /// incoming references.
+    /// Returns a map for each of `entities`, which are EDN strings, or nil for a lookup ref that finds nothing. The map
+    /// has all attributes, including components, or only those in `keys`. Keys are EDN keywords, and `:p/_friend`
+    /// selects incoming references. Unlike [`Db::entity`](crate::Db::entity), it returns `{:db/id …}` for any id.
     ///
     /// # Errors
     /// `INVALID_VIEW` for a history view, and the errors of [`Client::query`].
@@ -75,6 +75,14 @@ impl Client {
         }
         self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
+    }
+
+    /// All attributes of one entity, or nil if it has none.
+    pub(crate) async fn existing_entity(&self, database: &str, entity: &Edn, read: &Read) -> Result<Edn> {
+        let has_facts =
+            |found: &Edn| found.as_map().is_some_and(|map| map.len() > 1 || found.get("db/id").is_none());
+        let found = self.entity(database, &[entity.to_string()], &[], read).await?;
+        Ok(found.into_iter().find(has_facts).unwrap_or_else(Edn::nil))
     }
 
     /// Counts the datoms of `database` by attribute. Reads the entire index.

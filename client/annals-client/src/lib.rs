@@ -13,7 +13,7 @@
 //! subscriptions, and [`follow`] streams the log. [`survey`], [`access`], [`activity`], [`members`] and [`storage`] are
 //! for administration. A [`Bearer`] is a credential other than a certificate. [`propagate_traces`] adds W3C trace
 //! context to every request. [`Client::run_transaction`] runs a serializable transaction, and a [`ReadLevel`] determines
-//! how recent reads are.
+//! how recent reads are. [`testing`] starts a server for a test.
 
 pub mod access;
 pub mod activity;
@@ -42,6 +42,7 @@ mod session_basis;
 pub mod storage;
 pub mod stream;
 pub mod survey;
+pub mod testing;
 mod trace_context;
 pub mod transact;
 mod transfers;

@@ -160,15 +160,12 @@ impl Tx {
         .await
     }
 
-    /// All attributes of an entity, as in [`Client::entity`].
+    /// All attributes of an entity, or nil if it does not exist.
     ///
     /// # Errors
     /// As [`Tx::query`].
     pub async fn entity(&self, entity: &Edn) -> Result<Edn> {
-        self.run(|client, name| async move {
-            only(client.entity(name, &[entity.to_string()], &[], &self.read).await?)
-        })
-        .await
+        self.run(|client, name| async move { client.existing_entity(name, entity, &self.read).await }).await
     }
 
     /// The whole result of [`Client::datoms`].

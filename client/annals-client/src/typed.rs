@@ -8,13 +8,18 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::value::{Error as Mismatch, MapDeserializer, SeqDeserializer};
 use serde::de::{Deserialize, Deserializer, Error as _, IntoDeserializer, Visitor};
 
+const ID: &str = "db/id";
+const IDENT: &str = "db/ident";
+
 /// Converts the result of a pull or a query to `T`.
 ///
 /// A key fills the field that is renamed to it, such as `user/_manager`, or else the field with its name, ignoring
-/// namespace, case and punctuation. A row fills a tuple, or the fields of a struct in order.
+/// namespace, case and punctuation. `:db/id` fills a field `db_id`, or else `id` unless another key does. A row fills a
+/// tuple, or the fields of a struct in order.
 ///
 /// # Errors
-/// `ARGS_MISMATCH` if a value has another type, a required field has no key, or two keys match one field.
+/// `ARGS_MISMATCH` if a value has another type, a required field has no key, two keys match one field, or a
+/// reverse reference has no field.
 pub fn from_edn<'a, T: Deserialize<'a>>(value: &'a Edn) -> Result<T, Error> {
     T::deserialize(Form { value, key: None }).map_err(|mismatch| {
         Error::new(Code::ArgsMismatch, format!("the result does not fit its type: {mismatch}"))
@@ -38,6 +43,12 @@ impl<'a> Form<'a> {
         result.map_err(|error| {
             self.key.map_or_else(|| error.clone(), |key| Mismatch::custom(format!("{key}: {error}")))
         })
+    }
+
+    /// The id, if the value is a reference that was pulled without a subpattern.
+    fn id(self) -> Option<&'a Edn> {
+        let is_bare = self.value.as_map()?.iter().all(|(key, _)| matches!(text_of(key), ID | IDENT));
+        self.value.get(ID).filter(|_| is_bare)
     }
 
     /// The bytes, if the value is an array of them.
@@ -84,11 +95,31 @@ fn text_of(key: &Edn) -> &str {
 
 /// Whether `key` is `name`, apart from namespace, case and punctuation. A reverse reference never is.
 fn resembles(key: &str, name: &str) -> bool {
-    fn letters(text: &str) -> impl Iterator<Item = char> {
-        text.chars().filter(|it| it.is_alphanumeric()).flat_map(char::to_lowercase)
-    }
-    let own = key.rsplit('/').next().unwrap_or(key);
-    !own.starts_with('_') && !name.contains('/') && letters(own).eq(letters(name))
+    !is_reverse(key) && !name.contains('/') && letters(own_name(key)).eq(letters(name))
+}
+
+fn letters(text: &str) -> impl Iterator<Item = char> {
+    text.chars().filter(|it| it.is_alphanumeric()).flat_map(char::to_lowercase)
+}
+
+fn own_name(key: &str) -> &str {
+    key.rsplit('/').next().unwrap_or(key)
+}
+
+fn is_reverse(key: &str) -> bool {
+    own_name(key).starts_with('_')
+}
+
+/// The field that `key` of the map `entries` fills.
+fn field_for<'a>(key: &str, entries: &[(Edn, Edn)], fields: &[&'a str]) -> Option<&'a str> {
+    let find = |is_wanted: &dyn Fn(&str) -> bool| fields.iter().copied().find(|field| is_wanted(field));
+    let keys = || entries.iter().map(|(key, _)| text_of(key));
+    find(&|field| field == key).or_else(|| match key {
+        ID => find(&|field| letters(field).eq(letters(ID))).or_else(|| {
+            find(&|field| resembles(ID, field) && keys().all(|other| other == ID || !resembles(other, field)))
+        }),
+        _ => find(&|field| resembles(key, field) && keys().all(|other| other != field)),
+    })
 }
 
 fn parsed<T: std::str::FromStr<Err: Display>>(number: impl Display) -> Result<T, Mismatch> {
@@ -114,8 +145,12 @@ impl<'a> Deserializer<'a> for Form<'a> {
         self.located(match &self.value.node {
             Node::Instant(millis) => visitor.visit_i64(*millis),
             Node::BigInt(value) => parsed(value).and_then(|value| visitor.visit_i64(value)),
-            _ => self.visit(visitor),
+            _ => self.id().map_or(self, Form::of).visit(visitor),
         })
+    }
+
+    fn deserialize_u64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        self.located(self.id().map_or(self, Form::of).visit(visitor))
     }
 
     fn deserialize_f64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Mismatch> {
@@ -147,16 +182,20 @@ impl<'a> Deserializer<'a> for Form<'a> {
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
         let Some(entries) = self.value.as_map() else { return self.deserialize_any(visitor) };
-        let is_free = |field: &str| entries.iter().all(|(key, _)| text_of(key) != field);
-        let entry = |(key, value): &'a (Edn, Edn)| {
+        let mut named = Vec::with_capacity(entries.len());
+        for (key, value) in entries {
             let name = text_of(key);
-            let similar = fields
-                .iter()
-                .copied()
-                .find(|field| !fields.contains(&name) && resembles(name, field) && is_free(field));
-            (similar.unwrap_or(name), Form { value, key: Some(key) })
-        };
-        self.located(MapDeserializer::new(entries.iter().map(entry)).deserialize_any(visitor))
+            let field = field_for(name, entries, fields);
+            if field.is_none() && is_reverse(name) {
+                return self
+                    .located(Err(Mismatch::custom(format!("the reverse reference {key} has no field"))));
+            }
+            named.push((field.unwrap_or(name), Form { value, key: Some(key) }));
+        }
+        if self.key.is_some() && self.id().is_some() && named.iter().all(|(name, _)| !fields.contains(name)) {
+            return self.located(Err(Mismatch::custom("it has only an id, so pull it with a subpattern")));
+        }
+        self.located(MapDeserializer::new(named.into_iter()).deserialize_any(visitor))
     }
 
     /// A keyword, or a reference that is pulled with `:db/ident`, selects a variant as a key selects a field.
@@ -166,17 +205,19 @@ impl<'a> Deserializer<'a> for Form<'a> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
-        let ident =
-            self.value.as_map().unwrap_or_default().iter().find(|(key, _)| text_of(key) == "db/ident");
-        let name = text_of(ident.map_or(self.value, |(_, ident)| ident));
-        let similar =
-            variants.iter().copied().find(|variant| !variants.contains(&name) && resembles(name, variant));
-        self.located(visitor.visit_enum(similar.unwrap_or(name).into_deserializer()))
+        let ident = self.value.get(IDENT).unwrap_or(self.value);
+        if ident.as_map().is_some() || ident.as_long().is_some() {
+            return self.located(Err(Mismatch::custom("it is an entity, so read its :db/ident")));
+        }
+        let name = text_of(ident);
+        let mut similar = variants.iter().copied().filter(|variant| resembles(name, variant));
+        let only = similar.next().filter(|_| similar.next().is_none() && !variants.contains(&name));
+        self.located(visitor.visit_enum(only.unwrap_or(name).into_deserializer()))
     }
 
     serde::forward_to_deserialize_any! {
         <V: Visitor<'a>>
-        bool i8 i16 i32 i128 u8 u16 u32 u64 u128 f32 char str string bytes byte_buf unit unit_struct tuple tuple_struct map
+        bool i8 i16 i32 i128 u8 u16 u32 u128 f32 char str string bytes byte_buf unit unit_struct tuple tuple_struct map
         identifier ignored_any
     }
 }

@@ -16,6 +16,7 @@ from pathlib import Path
 from uuid import UUID
 
 from runner_load import Load, Watch, result
+from runner_models import fill
 
 import annalsdb
 from annalsdb import BigInt, Char, Edn, Entries, Keyword, Symbol, Tagged, Uri
@@ -304,6 +305,8 @@ class Runner:
                 found = view.query(request["query"], *request["args"], timeout=timeout).tuples().all()
             case "pull":
                 found = view.pull(request["pattern"], request["entity"])
+            case "fill":
+                found = await fill(view, request)
             case "entity":
                 found = view.entity(request["entity"])
             case "datoms":

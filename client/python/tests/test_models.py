@@ -157,3 +157,19 @@ def test_a_mismatch_is_an_error(db, pattern, model, message):
 def test_a_factory_with_arbitrary_arguments_receives_the_columns(db):
     assert db.query("[:find ?a-b :in ?a-b]", 1).into(dict).one() == {"a_b": 1}
     assert pull(db, "[:user/name]").into(lambda **row: list(row.values())).one() == [{"user/name": "Ann"}]
+
+
+@pytest.mark.parametrize("value", ["admin", kw("admin"), kw("role/admin"), {"db/ident": kw("role/admin")}])
+def test_an_enum_is_filled_in_a_row_and_in_a_pydantic_model(db, value):
+    pydantic = pytest.importorskip("pydantic")
+    fields = [("role", Role), ("roles", list[Role])]
+    for model in dataclasses.make_dataclass("Model", fields), pydantic.create_model("Model", **dict(fields)):
+        filled = db.query("[:find ?role ?roles :in ?role ?roles]", value, [value]).into(model).one()
+        assert (filled.role, filled.roles) == (Role.ADMIN, [Role.ADMIN])
+        with pytest.raises(ValueError, match="guest"):
+            db.query("[:find ?role ?roles :in ?role ?roles]", kw("role/guest"), []).into(model).one()
+
+
+def test_the_entity_id_does_not_fill_an_id_of_another_type():
+    model = dataclasses.make_dataclass("Model", [("id", str | None), ("note", str)])
+    assert annalsdb.into(model, {"db/id": 7, "order/note": "a"}) == model(None, "a")

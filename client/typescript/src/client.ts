@@ -59,8 +59,6 @@ export class Client implements AsyncDisposable {
   readonly #unknownIds = new UnknownIds();
   readonly #pendingReads = new PendingReads();
   readonly #readLevel?: ReadLevel;
-  /** The database that was last created or deleted. */
-  #changed?: string;
 
   /** @internal */
   constructor(pool: Pool, readLevel?: ReadLevel) {
@@ -88,7 +86,6 @@ export class Client implements AsyncDisposable {
     });
     const database = this.database<S>(name);
     if (created) database.note(created);
-    this.#changed = name;
     return database;
   }
 
@@ -99,20 +96,11 @@ export class Client implements AsyncDisposable {
       if (!(call.inDoubt && error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw catalogError(error, call);
     });
     this.#bases.advance(name, LATEST); // A peer server may still know the name.
-    this.#changed = name;
   }
 
-  /** Returns the names of the databases, in order. */
+  /** Returns the names of the databases, in order. The list is linearizable at every read level. */
   async listDatabases(options: CallOptions = {}): Promise<string[]> {
     const call: Call = { method: CATALOG.listDatabases, requests: () => [{}] };
-    if (this.#changed) {
-      // The request has no read level, so first make the server catch up with this client's change.
-      const catchUp: Call = { method: CATALOG.sync, requests: () => [{ database: this.#changed }] };
-      await run(this.#pool, catchUp, options).catch((error: unknown) => {
-        if (!(error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw error;
-      });
-      call.route = catchUp.route;
-    }
     return (await run<pb.ListDatabasesResponse>(this.#pool, call, options)).databases.map(({ name }) => name);
   }
 

@@ -143,7 +143,24 @@ async function runTransaction(r, db) {
   return { runs };
 }
 
+const names = (users = []) => users.map((user) => user["user/name"]);
+const ident = (value) => (value?.["db/ident"] ?? value)?.text ?? null;
+
+/** The types of TypeScript describe a result as it is, so a model is the keys that an application reads. */
+const MODELS = {
+  user: (it) => [it["user/name"], names(it["user/follows"]), names(it["user/_follows"]), ident(it["user/plan"])],
+  order: (it) => [it["order/id"] ?? null, ident(it["order/status"]), it["order/user"]?.["db/id"] ?? null],
+  ids: (it) => [it["db/id"], it["order/id"] ?? null],
+};
+
+async function fill(r, db) {
+  const row = await (r.query ? db.query(r.query).one() : db.pull(r.pattern, r.entity));
+  const found = Array.isArray(row) ? row[0] : row;
+  return found === null ? null : encoded(MODELS[r.model](found));
+}
+
 const OPERATIONS = {
+  fill,
   run_transaction: runTransaction,
   read_token: (r, db) => (db.readToken ? Number(db.readToken.split(".")[1]) : null),
   async connect(r) {

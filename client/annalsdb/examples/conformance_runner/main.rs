@@ -3,6 +3,7 @@
 
 mod live;
 mod load;
+mod models;
 mod serializable;
 mod values;
 
@@ -11,6 +12,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
+use annals_edn::read_one;
 use annalsdb::v1::time_point::Point;
 use annalsdb::v1::{self, DatomsMode, IndexKind};
 use annalsdb::{
@@ -114,7 +116,8 @@ impl Runner {
             "pull" => {
                 to_json(&client.pull(db, string(&request["pattern"]), &[text("entity")], &read).await?[0])
             }
-            "entity" => to_json(&client.entity(db, &[text("entity")], &[], &read).await?[0]),
+            "entity" => to_json(&client.db(db).await?.entity(&read_one(&text("entity"))?).await?),
+            "fill" => models::fill(&client.db(db).await?, request).await?,
             "datoms" => {
                 let name = format!("INDEX_KIND_{}", string(&request["index"]).to_uppercase());
                 let index = IndexKind::from_str_name(&name).expect("a known index");

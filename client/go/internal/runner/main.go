@@ -16,7 +16,7 @@ import (
 )
 
 type request struct {
-	Op, Profile, DB, Query, Pattern, Index, Attribute string
+	Op, Profile, DB, Query, Pattern, Index, Attribute, Model string
 
 	AccessKey     *string `json:"access_key"`
 	AccessKeyFile string  `json:"access_key_file"`
@@ -241,6 +241,8 @@ func (r *runner) executeOn(db *annals.Database, q request) (result any, err erro
 	case "pull":
 		err = db.Pull(ctx, q.Pattern, native(q.Entity), &result)
 		return tagged(result), err
+	case "fill":
+		return models[q.Model](db, q)
 	case "entity":
 		err = db.Entity(ctx, native(q.Entity), &result)
 		return tagged(result), err

@@ -1,6 +1,6 @@
 """Results to Arrow. Typed columns are copied as buffers, without a Python object per row."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from functools import cache
 from itertools import accumulate
@@ -17,7 +17,7 @@ from annalsdb import _decode
 from annalsdb._patterns import is_pull, pull_keys
 from annalsdb._proto import value_pb2 as pb
 from annalsdb._results import Batch, column_names
-from annalsdb._values import BigInt
+from annalsdb._values import BigInt, Keyword
 
 _INSTANT = pa.timestamp("ms", "UTC")
 # By kind of column: its field, and the NumPy and Arrow types.
@@ -54,7 +54,16 @@ class Column(NamedTuple):
     """The Arrow array, or `None` if the values have no single Arrow type."""
     values: Callable[[], list[Any]]
     """Decodes the values as rows have them."""
-    is_pulled: bool = False
+    declared: str = ""
+    """The name of its Annals type, if that is known without its values."""
+    attribute: str = ""
+    """For a key of a pull, the attribute whose values it has."""
+
+    def as_integers(self, bounds: range) -> list[int | None] | None:
+        """Returns the values if they are bigints within `bounds`."""
+        present = [value for value in self.values() if value is not None]
+        fits = all(isinstance(value, int) and bounds.start <= value < bounds.stop for value in present)
+        return self.values() if fits and (present or self.declared == "bigint") else None
 
     def required_array(self) -> Any:
         """Returns the array, or raises `TypeError` if there is none."""
@@ -76,16 +85,37 @@ def frame_columns(batches: Sequence[Batch]) -> list[Column]:
     return (len(columns) == 1 and is_pull(columns[0].name) and _by_key(columns[0])) or columns
 
 
+def untyped_attributes(columns: Sequence[Column]) -> list[Keyword]:
+    """Returns the attributes of a pull that have no value, and so get their type from the schema."""
+    return [Keyword(x.attribute) for x in columns if x.attribute and _has_no_type(x)]
+
+
+def with_types(columns: Sequence[Column], types: Mapping[str, str]) -> list[Column]:
+    """Gives the columns of some attributes their `:db/valueType`."""
+
+    def typed(column: Column) -> Column:
+        declared = types.get(column.attribute, "").removeprefix("db.type/")
+        if declared not in _DECLARED.keys() - {"ref"} or not _has_no_type(column):
+            return column
+        return column._replace(array=pa.nulls(len(column.array), _DECLARED[declared]), declared=declared)
+
+    return list(map(typed, columns))
+
+
+def _has_no_type(column: Column) -> bool:
+    return column.array is not None and bool(pa.types.is_null(column.array.type))
+
+
 def _columns(batches: Sequence[Batch]) -> list[Column]:
     header = batches[0].header
     chunks = [batch.chunk for batch in batches if batch.chunk.row_count]
     return [
-        _column(name, _DECLARED.get(info.type), [chunk.columns[at] for chunk in chunks])
+        _column(name, info.type, [chunk.columns[at] for chunk in chunks])
         for at, (name, info) in enumerate(zip(column_names(header), header.columns, strict=True))
     ]
 
 
-def _column(name: str, declared: Any, parts: list[pb.Column]) -> Column:
+def _column(name: str, declared: str, parts: list[pb.Column]) -> Column:
     values = cache(lambda: [value for part in parts for value in _decode.column(part)])
     try:
         tables = [pa.table([_array(part)], names=[name]) for part in parts]
@@ -93,7 +123,8 @@ def _column(name: str, declared: Any, parts: list[pb.Column]) -> Column:
     except _UNFIT:
         # The type of a chunk depends on its values, so the whole column may still have one.
         return Column(name, _inferred_or_none(values()), values)
-    return Column(name, pa.nulls(len(array), declared) if pa.types.is_null(array.type) else array, values)
+    array = pa.nulls(len(array), _DECLARED.get(declared)) if pa.types.is_null(array.type) else array
+    return Column(name, array, values, declared)
 
 
 def _by_key(pull: Column) -> list[Column]:
@@ -105,11 +136,16 @@ def _by_key(pull: Column) -> list[Column]:
         return []
     found = arrays or [key for entity in pull.values() for key in entity or ()]
 
+    attributes = pull_keys(pull.name)
+
     def column(key: Any) -> Column:
         values = cache(lambda: [entity and entity.get(key) for entity in pull.values()])
-        return Column(str(key), arrays[key] if key in arrays else _inferred_or_none(values()), values, True)
+        array, attribute = arrays[key] if key in arrays else _inferred_or_none(values()), attributes.get(key, key)
+        if attribute == "db/id":
+            return Column(str(key), array.cast(pa.int64()), values, "ref")
+        return Column(str(key), array, values, attribute=attributes.get(key, ""))
 
-    return [column(key) for key in dict.fromkeys([*pull_keys(pull.name), *found])]
+    return [column(key) for key in dict.fromkeys([*attributes, *found])]
 
 
 def _array(column: pb.Column) -> Any:

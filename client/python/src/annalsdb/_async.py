@@ -25,7 +25,7 @@ import grpc
 
 from annalsdb import _encode, _pipeline, _profile, _results, _session
 from annalsdb._access import Identity
-from annalsdb._calls import Call, ListDatabases, whoami
+from annalsdb._calls import Call, list_databases, whoami
 from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level, format_token
@@ -47,6 +47,8 @@ if TYPE_CHECKING:
     import pandas
     import polars
     import pyarrow
+
+    from annalsdb._arrow import Column
 
 
 _END_OF_STREAM = grpc.aio.EOF
@@ -121,8 +123,8 @@ class AsyncClient:
         await _collect(self._pool, Source(name, self._seen).delete())
 
     async def list_databases(self) -> list[str]:
-        """Returns the names of the databases, in order."""
-        return await _run(self._pool, ListDatabases(self._seen.changed))
+        """Returns the names of the databases, in order. The list is linearizable at every read level."""
+        return await _run(self._pool, list_databases())
 
     async def whoami(self) -> Identity:
         """Returns the principal that the servers take this client for, and its grants."""
@@ -157,7 +159,8 @@ class AsyncView(Handle):
 
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
-        return AsyncRows(_Result(self._pool, self._source.query(query, args, limit, timeout)), _results.as_written)
+        read = self._source.query(query, args, limit, timeout)
+        return AsyncRows(_Result(self._pool, read, self._source), _results.as_written)
 
     def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> AsyncSubscription[Snapshot]:
         """Subscribes to a query, on a live session of its own that ends with the subscription."""
@@ -437,15 +440,15 @@ class AsyncRows[T]:
 
     async def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `pandas`."""
-        from annalsdb import _arrow, _pandas
+        from annalsdb import _pandas
 
-        return _pandas.frame(_arrow.frame_columns(await self._result.collect()))
+        return _pandas.frame(await self._result.frame_columns())
 
     async def to_polars(self) -> polars.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `polars`."""
-        from annalsdb import _arrow, _polars
+        from annalsdb import _polars
 
-        return _polars.frame(_arrow.frame_columns(await self._result.collect()))
+        return _polars.frame(await self._result.frame_columns())
 
     async def _take(self, count: int | None) -> list[T]:
         rows: list[T] = []
@@ -460,8 +463,8 @@ class AsyncRows[T]:
 class _Result:
     """A read that has started. It holds the first chunk and no stream, so it can be dropped at any time."""
 
-    def __init__(self, pool: Pool, call: Call[Batch]) -> None:
-        self._pool, self._call = pool, call
+    def __init__(self, pool: Pool, call: Call[Batch], source: Source | None = None) -> None:
+        self._pool, self._call, self._source = pool, call, source
         self._first = PendingRead(partial(_collect, pool, call), pool.pending_reads)
 
     async def batches(self) -> AsyncGenerator[Batch]:
@@ -474,6 +477,15 @@ class _Result:
 
     async def collect(self) -> list[Batch]:
         return [batch async for batch in self.batches()]
+
+    async def frame_columns(self) -> list[Column]:
+        from annalsdb import _arrow
+
+        columns = _arrow.frame_columns(await self.collect())
+        if not (self._source and (attributes := _arrow.untyped_attributes(columns))):
+            return columns
+        batches = await _collect(self._pool, self._source.value_types(attributes))
+        return _arrow.with_types(columns, dict(row for batch in batches for row in _results.tuples(batch)))
 
 
 async def _commit(pool: Pool, call: Call[Report]) -> Report:

@@ -189,28 +189,6 @@ class CatalogChange(Unary[None]):
         return unknown_outcome(error, "list the databases to learn the outcome")
 
 
-class ListDatabases(Call[list[str]]):
-    """The request has no read level, so the server first catches up with the database that the client last changed."""
-
-    def __init__(self, changed: str | None) -> None:
-        self.timeout, self._changed = None, changed
-        self.method = self._first = SYNC if changed else LIST
-
-    def request(self) -> Any:
-        if self.method is SYNC:
-            return database_pb2.SyncRequest(database=self._changed)
-        return database_pb2.ListDatabasesRequest()
-
-    def accept(self, response: Any) -> list[list[str]]:
-        self.done, self.method = self.method is LIST, LIST
-        return [[database.name for database in response.databases]] if self.done else []
-
-    def recover(self, error: AnnalsError) -> bool:
-        caught_up = self.method is SYNC and error.code == "DB_NOT_FOUND"
-        self.method = LIST if caught_up else self._first
-        return caught_up
-
-
 class Commits(Call[Report]):
     """Commits transactions. The server commits each once however often it is sent, because its id stays the same."""
 
@@ -373,6 +351,11 @@ class Pipeline(Commits):
 def basis_of(message: Any) -> Basis:
     """Returns the basis of a header, an update or the response to a read."""
     return Basis(message.incarnation, message.basis_t, message.mark)
+
+
+def list_databases() -> Call[list[str]]:
+    """Returns the call for the names of the databases."""
+    return Unary(LIST, database_pb2.ListDatabasesRequest(), None, lambda found: [x.name for x in found.databases])
 
 
 def whoami() -> Call[_access.Identity]:

@@ -19,10 +19,7 @@ def is_missing(value: Any) -> bool:
 def rows(frame: Any) -> Iterator[list[Any]]:
     """Yields the rows of a frame, with `None` for a missing cell. A timestamp without a time zone is in UTC."""
     if _is(frame, "pandas", "DataFrame"):
-        columns = [
-            [None if missing else cell for cell, missing in zip(column.tolist(), column.isna(), strict=True)]
-            for _, column in frame.items()
-        ]
+        columns = [_cells(column) for _, column in frame.items()]
     elif _is(frame, "polars", "DataFrame"):
         columns = [column.to_list() for column in frame.get_columns()]
     else:
@@ -39,6 +36,15 @@ def entities(frame: Any) -> Iterator[dict[str, Any]]:
     for row in rows(frame):
         if entity := {name: cell for name, cell in zip(names, row, strict=True) if cell is not None}:
             yield entity
+
+
+def _cells(column: Any) -> list[Any]:
+    """Returns a column of pandas. Whole floats with gaps are integers again, which also fit a double attribute."""
+    cells = [None if missing else cell for cell, missing in zip(column.tolist(), column.isna(), strict=True)]
+    were_integers = column.dtype == "float64" and column.hasnans
+    if were_integers and all(x is None or (x.is_integer() and abs(x) <= 2**53) for x in cells):
+        return [None if x is None else int(x) for x in cells]
+    return cells
 
 
 def _is(value: Any, module: str, name: str) -> bool:

@@ -43,8 +43,6 @@ class Seen:
         """In the order of arrival, and only those with a greater `t` than all later ones."""
         self.confirmed_at: dict[str, float] = {}
         """The start of a linearizable read whose basis `newest` includes."""
-        self.changed: str | None = None
-        """The database that was last created or deleted."""
         self.unknown_ids = UnknownIds()
         self._lock = threading.Lock()
         watch_forks(self)

@@ -6,14 +6,18 @@ import sys
 from annotationlib import Format
 from collections import abc
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from enum import Enum
 from functools import cached_property, lru_cache
+from itertools import chain
 from types import NoneType, SimpleNamespace
-from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin, get_type_hints, overload
+from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints, overload
+from uuid import UUID
 
 from annalsdb._patterns import is_pull
-from annalsdb._values import Edn
+from annalsdb._values import Edn, Keyword
 
+_ID, _IDENT = "db/id", "db/ident"
 _COLLECTIONS: dict[Any, Callable[[Iterable[Any]], Any]] = {
     **dict.fromkeys((list, abc.Iterable, abc.Collection, abc.Sequence, abc.MutableSequence), list),
     **dict.fromkeys((set, abc.Set, abc.MutableSet), set),
@@ -32,7 +36,7 @@ class _Field(NamedTuple):
 
     def matches(self, key: str) -> bool:
         """A field that names one attribute never receives another, but does receive a column with its name."""
-        if "/" in key and any("/" in alias for alias in self.aliases):
+        if _is_reverse(key) or ("/" in key and any("/" in alias for alias in self.aliases)):
             return False
         return any(_simplified(key) == _simplified(name) for name in (self.name, *self.aliases) if "/" not in name)
 
@@ -45,13 +49,23 @@ class _Type(NamedTuple):
     collection: Callable[[Iterable[Any]], Any] | None = None
     item: _Type | None = None
     enum: type[Enum] | None = None
-    has_others: bool = False
-    """Whether it has a member that takes a value as it is."""
+    others: tuple[Any, ...] = ()
+    """The members that take a value as it is."""
     unresolved: str = ""
     """The error of a forward reference to an unknown name."""
 
     def has_models(self) -> bool:
         return bool(self.models or (self.item and self.item.has_models()))
+
+    def has_enums(self) -> bool:
+        return bool(self.enum or (self.item and self.item.has_enums()))
+
+    def may_be_absent(self) -> bool:
+        return self.is_optional or bool(self.collection and self.item)
+
+    def may_hold_id(self) -> bool:
+        """Whether a field `id` can be meant for `db/id`, and not only for an attribute such as `order/id`."""
+        return bool(self.unresolved) or any(x not in (str, UUID) for x in self.others)
 
 
 @overload
@@ -90,21 +104,28 @@ class Model:
     def row_reader(self, names: Sequence[str]) -> Callable[[Sequence[Any]], Any]:
         """Returns the function that fills the model from a row with these columns."""
         arguments = [name.replace("-", "_") for name in names]
-        nested = []
-        for at, name in enumerate(names):
-            if field := self._field(name):
+        matched = [self._field_among(name, names) for name in names]
+        converted = []
+        for at, (name, field) in enumerate(zip(names, matched, strict=True)):
+            if field:
                 if field.argument not in arguments:
                     arguments[at] = field.argument
-                if self._types[field.name].has_models():
-                    nested.append((at, field))
+                kind = self._types[field.name]
+                if kind.has_models() or kind.has_enums():
+                    converted.append((at, field, kind))
             elif self.fields and is_pull(name):
                 raise TypeError(f"{self._name} has no field for the column {name}; name the columns with :keys")
+        # A column without a field may be a misspelling of the one that is absent.
+        absent = [field for field in self.fields if field.is_required and field not in matched and all(matched)]
+        absent = [field for field in absent if self._types[field.name].may_be_absent()]
 
         def read(row: Sequence[Any]) -> Any:
             values = dict(zip(arguments, row, strict=True))
-            for at, field in nested:
-                if _has_maps(row[at]):
-                    values[arguments[at]] = self._convert(row[at], self._types[field.name], field)
+            for field in absent:
+                values[field.argument] = self._absent(field, names)
+            for at, field, kind in converted:
+                if kind.has_enums() or _has_maps(row[at]):
+                    values[arguments[at]] = self._convert(row[at], kind, field)
             return self._create(values, names)
 
         return read
@@ -127,11 +148,11 @@ class Model:
         keys: dict[str, Any] = {}
         arguments = {}
         for key, value in entity.items():
-            if field := self._field(str(key)):
+            if field := self._field_among(str(key), entity):
                 if (other := keys.setdefault(field.name, key)) != key:
                     raise TypeError(f"{other} and {key} both match {self._name}.{field.name}; rename one with :as")
                 arguments[field.argument] = self._convert(value, self._types[field.name], field)
-            elif "/_" in str(key):
+            elif _is_reverse(str(key)):
                 raise TypeError(f"{self._name} has no field for the reverse reference {key}; name it with :as")
             elif self._is_pydantic:
                 arguments.setdefault(str(key), value)  # for its setting `extra`
@@ -143,10 +164,8 @@ class Model:
     def _absent(self, field: _Field, keys: Iterable[str]) -> Any:
         """Pull omits an attribute without a value, also if its cardinality is many."""
         kind = self._types[field.name]
-        if kind.is_optional:
-            return None
-        if kind.collection and kind.item:
-            return kind.collection(())
+        if kind.may_be_absent():
+            return kind.collection(()) if kind.collection and not kind.is_optional else None
         raise TypeError(f"none of {list(keys)} matches {self._name}.{field.name}; pull it, or make it optional")
 
     def _mismatch(self, keys: Iterable[str]) -> TypeError:
@@ -158,16 +177,19 @@ class Model:
             return None
         if kind.collection and isinstance(value, list | tuple):
             return kind.collection((self._convert(x, kind.item, field) for x in value) if kind.item else value)
-        if kind.models and (isinstance(value, dict) or not (kind.has_others or self._is_pydantic)):
+        if kind.enum and (member := _member(kind.enum, value)) is not None and not (kind.others and type(value) is str):
+            return member
+        if kind.models and (isinstance(value, dict) or not (kind.others or self._is_pydantic)):
             model = kind.models[0] if len(kind.models) == 1 else max(kind.models, key=lambda x: x._fit(value))
             # Pydantic builds nested models itself, so that its validators run and its errors have the whole path.
             return model._arguments(value) if self._is_pydantic else model.from_entity(value)
         if kind.unresolved and _has_maps(value):
             raise TypeError(f"cannot resolve the type of {self._name}.{field.name}: {kind.unresolved}")
-        if kind.has_others or kind.unresolved or self._is_pydantic:
-            return value
+        if kind.others or kind.unresolved or self._is_pydantic:
+            return _identifier(value, kind.others) if isinstance(value, dict) else value
         if kind.enum:
-            return _member(kind.enum, value)
+            hint = "; read the :db/ident of a reference" if isinstance(value, dict | int) else ""
+            raise ValueError(f"{value!r:.80} is not a member of {kind.enum.__name__}{hint}")
         if kind.collection:
             raise TypeError(f"{self._name}.{field.name} is a collection, but its value is {value!r:.80}")
         return value
@@ -175,10 +197,19 @@ class Model:
     def _fit(self, value: Any) -> int:
         return sum(self._field(str(key)) is not None for key in value) if isinstance(value, dict) else 0
 
+    def _field_among(self, key: str, keys: Iterable[Any]) -> _Field | None:
+        """`db/id` fills a field `id` only if no other key does."""
+        field = self._field(key)
+        if field and key == _ID and not _names_entity_id(field):
+            is_taken = any(other != _ID and self._field(str(other)) is field for other in keys)
+            return None if is_taken or not self._types[field.name].may_hold_id() else field
+        return field
+
     def _field(self, key: str) -> _Field | None:
         if key not in self._matches:
             exact = (x for x in self.fields if key in x.aliases or key.replace("-", "_") == x.name)
-            self._matches[key] = next(exact, None) or next((x for x in self.fields if x.matches(key)), None)
+            ids = (x for x in self.fields if key == _ID and _names_entity_id(x))
+            self._matches[key] = next(chain(exact, ids, (x for x in self.fields if x.matches(key))), None)
         return self._matches[key]
 
     @cached_property
@@ -217,7 +248,7 @@ class Model:
                 item = None if is_fixed else self._type(arguments[0] if arguments else Any)
                 kind = kind._replace(collection=_COLLECTIONS[origin], item=item)
             else:
-                kind = kind._replace(has_others=True)
+                kind = kind._replace(others=(*kind.others, origin))
         return kind
 
 
@@ -268,10 +299,35 @@ def _parameters(factory: Any) -> list[_Field]:
     return [_Field(x.name, x.name, aliases.get(x.name, ()), x.default is x.empty, x.annotation) for x in parameters]
 
 
-def _member(enum: type[Enum], value: Any) -> Enum:
-    """A member is sent as its value if that is a string or an `IntEnum`, and otherwise as its name."""
-    member = enum.__members__.get(value) if isinstance(value, str) else None
-    return enum(value) if member is None or isinstance(member.value, str) else member
+def _member(enum: type[Enum], value: Any) -> Enum | None:
+    """Finds a member by its value or its name, or else as a key finds a field. A reference has its ident."""
+    value = value.get(_IDENT) if isinstance(value, dict) else value
+    if value is None:
+        return None
+    # A member is sent as its value if that is a string or an `IntEnum`, and otherwise as its name.
+    named = enum.__members__.get(value) if isinstance(value, str) else None
+    if named is not None and not isinstance(named.value, str):
+        return named
+    with suppress(ValueError):
+        return enum(value)
+    texts = {x: x.value if isinstance(x.value, str) else x.name for x in enum if isinstance(value, str)}
+    similar = [x for x, text in texts.items() if "/" not in text and _simplified(text) == _simplified(value)]
+    return similar[0] if len(similar) == 1 else None
+
+
+def _identifier(reference: dict[Any, Any], types: tuple[Any, ...]) -> Any:
+    """Returns the id of a reference without a subpattern for an `int`, and its ident for a string."""
+    if types == (int,) and reference.keys() <= {_ID, _IDENT}:
+        return reference.get(_ID, reference)
+    return reference.get(_IDENT, reference) if types in ((str,), (Keyword,), (Literal,)) else reference
+
+
+def _names_entity_id(field: _Field) -> bool:
+    return _ID in field.aliases or (_simplified(field.name) == "dbid" and not any("/" in x for x in field.aliases))
+
+
+def _is_reverse(key: str) -> bool:
+    return key.split("/", 1)[-1].startswith("_")
 
 
 def _simplified(name: str) -> str:

@@ -1,8 +1,7 @@
-"""Results to pandas."""
+"""Results to pandas, with the types that pandas itself gives the same rows."""
 
-import operator
-from collections.abc import Callable, Sequence
-from decimal import MAX_PREC, Context, Decimal, localcontext
+from collections.abc import Sequence
+from datetime import UTC
 from typing import Any
 
 import pandas as pd
@@ -10,48 +9,8 @@ import pyarrow as pa
 
 from annalsdb._arrow import Column
 
-_LONG_DIGITS = 18
-_STEPS: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
-    "cumsum": operator.add,
-    "cumprod": operator.mul,
-    "cummin": min,
-    "cummax": max,
-}
-
-
-class Decimals(pd.arrays.ArrowExtensionArray):  # type: ignore[misc]
-    """Adds the cumulative operations, which Arrow lacks for decimals. Derived arrays keep this class."""
-
-    def _accumulate(self, name: str, *, skipna: bool = True, **options: Any) -> Any:
-        if name in _STEPS and pa.types.is_decimal(self.dtype.pyarrow_dtype):
-            return self._running(name, [0] * len(self), skipna)
-        return super()._accumulate(name, skipna=skipna, **options)
-
-    def _groupby_op(self, *, how: str, ids: Any, **options: Any) -> Any:
-        if how in _STEPS and pa.types.is_decimal(self.dtype.pyarrow_dtype):
-            return self._running(how, ids.tolist(), options.get("skipna", True))
-        return super()._groupby_op(how=how, ids=ids, **options)
-
-    def __rmul__(self, other: Any) -> Any:
-        """Python prefers the right operand if it overrides this method, so `quantity * price` keeps the class too."""
-        return super().__rmul__(other)
-
-    def _running(self, name: str, groups: list[int], skipna: bool) -> Any:
-        """The group of a row without a key is negative."""
-        step = _STEPS[name]
-        totals: dict[int, Decimal | None] = {}
-        results: list[Decimal | None] = []
-        with localcontext(Context(MAX_PREC)):
-            for group, value in zip(groups, pa.array(self).to_pylist(), strict=True):
-                if group < 0 or (value is None and skipna):
-                    results.append(None)
-                    continue
-                if value is not None and group in totals:
-                    total = totals[group]
-                    value = None if total is None else step(total, value)
-                totals[group] = value
-                results.append(value)
-        return Decimals(pa.array(results, None if any(x is not None for x in results) else self.dtype.pyarrow_dtype))
+_EXACT_FLOATS = range(-(2**53), 2**53 + 1)
+_LONGS = range(-(2**63), 2**63)
 
 
 def frame(columns: Sequence[Column]) -> Any:
@@ -62,28 +21,31 @@ def frame(columns: Sequence[Column]) -> Any:
 
 
 def _series(column: Column) -> Any:
-    """Keeps the Arrow type where it can, because NumPy would turn a column of ids with a null into rounded floats."""
+    """The arrays of NumPy are copies, because those that share the memory of Arrow are read-only."""
     array = column.array
-    if array is None or _needs_objects(column):
-        return pd.Series([_hashable(value) for value in column.values()], dtype=object)
-    return pd.Series(Decimals(array) if pa.types.is_decimal(array.type) else pd.arrays.ArrowExtensionArray(array))
+    kind = pa.null() if array is None else array.type
+    if pa.types.is_decimal(kind) and (longs := column.as_integers(_LONGS)) is not None:
+        return _integers(pa.array(longs, pa.int64()), is_id=False)
+    if pa.types.is_int64(kind):
+        return _integers(array, is_id=column.declared == "ref")
+    if pa.types.is_floating(kind):
+        return pd.Series(array.to_numpy(zero_copy_only=False), dtype="float64", copy=True)
+    if pa.types.is_timestamp(kind):
+        return pd.Series(array.to_numpy(zero_copy_only=False)).dt.as_unit("us").dt.tz_localize(UTC)
+    if pa.types.is_string(kind) or pa.types.is_boolean(kind):
+        return array.to_pandas()
+    return pd.Series([_hashable(value) for value in column.values()], dtype=object)
 
 
-def _needs_objects(column: Column) -> bool:
-    """In Arrow's types, pandas cannot compare UUIDs, tuples, or integers beyond 64 bits."""
-    arrow_type = column.array.type
-    if pa.types.is_decimal(arrow_type):
-        return arrow_type.precision > _LONG_DIGITS and any(isinstance(value, int) for value in column.values())
-    if _has_uuids(arrow_type):
-        return True
-    # A tuple arrives as a list if it is in a pull, or in a column with a nil.
-    kinds = (list, tuple) if column.array.null_count else tuple
-    return pa.types.is_nested(arrow_type) and (column.is_pulled or any(isinstance(x, kinds) for x in column.values()))
-
-
-def _has_uuids(arrow_type: Any) -> bool:
-    return arrow_type == pa.uuid() or any(_has_uuids(arrow_type.field(at).type) for at in range(arrow_type.num_fields))
+def _integers(array: Any, is_id: bool) -> Any:
+    """With a gap, pandas uses floats. Ids, and integers that a float would round, remain integers."""
+    present = array.drop_null().to_numpy()
+    is_exact = not len(present) or (int(present.min()) in _EXACT_FLOATS and int(present.max()) in _EXACT_FLOATS)
+    if array.null_count and (is_id or not is_exact):
+        return array.to_pandas(types_mapper={pa.int64(): pd.Int64Dtype()}.get)
+    return pd.Series(array.to_numpy(zero_copy_only=False), copy=True)
 
 
 def _hashable(value: Any) -> Any:
+    """A tuple arrives as a list if it is in a pull, or in a column with a nil."""
     return tuple(map(_hashable, value)) if type(value) is list else value

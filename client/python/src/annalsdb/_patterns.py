@@ -13,13 +13,16 @@ def is_pull(column: str) -> bool:
     return _PULL.match(column) is not None
 
 
-def pull_keys(column: str) -> list[str]:
-    """Returns the top-level keys that a pull names. A wildcard or a pattern that is an input names none."""
+def pull_keys(column: str) -> dict[str, str]:
+    """Returns the top-level keys that a pull names. A wildcard or a pattern that is an input names none.
+
+    Each has the attribute whose values it holds, or "" if `:xform` changes them.
+    """
     pattern = _forms(iter(_TOKEN.findall(column)))[0][-1]
     specs: list[Any] = []
     for element in pattern[1:] if isinstance(pattern, list) else ():
         specs += element[1::2] if element[0] == "{" else [element]
-    return [key for key in map(_key, specs) if key]
+    return {key: _attribute(spec) for spec in specs if (key := _key(spec))}
 
 
 def _forms(tokens: Iterator[str]) -> list[Any]:
@@ -38,5 +41,15 @@ def _key(spec: Any) -> str | None:
         return spec[1:] if spec.startswith(":") else None
     if ":as" in spec[2:-1]:
         return _key(spec[spec.index(":as", 2) + 1])
-    # The attribute is second in `(limit :a/b 1)` and `(default :a/b 1)`.
-    return _key(spec[2 if spec[1] in ("limit", "default") else 1]) if len(spec) > 2 else None
+    return _key(_subject(spec)) if len(spec) > 2 else None
+
+
+def _attribute(spec: Any) -> str:
+    if isinstance(spec, str):
+        return spec[1:]
+    return "" if ":xform" in spec else _attribute(_subject(spec))
+
+
+def _subject(spec: list[Any]) -> Any:
+    """The attribute is second in `(limit :a/b 1)` and `(default :a/b 1)`."""
+    return spec[2 if spec[1] in ("limit", "default") else 1]

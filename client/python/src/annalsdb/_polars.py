@@ -1,4 +1,4 @@
-"""Results to Polars."""
+"""Results to Polars, with the types that Polars itself gives the same rows."""
 
 from collections.abc import Sequence
 from decimal import Decimal
@@ -9,18 +9,39 @@ import pyarrow as pa
 
 from annalsdb._arrow import Column
 
+_DECIMAL_DIGITS = 38
+_INTEGERS = ((pl.Int64, range(-(2**63), 2**63)), (pl.Int128, range(-(2**127), 2**127)))
+
 
 def frame(columns: Sequence[Column]) -> Any:
     """Returns a `polars.DataFrame`. It converts without copying where Polars can."""
-    return pl.DataFrame(pa.table(list(map(_array, columns)), names=[column.name for column in columns]))
+    return pl.DataFrame([_series(column).alias(column.name) for column in columns])
 
 
-def _array(column: Column) -> Any:
+def _series(column: Column) -> Any:
     if column.array is None and all(x is None or isinstance(x, int | Decimal) for x in column.values()):
-        return pa.array([None if x is None else str(Decimal(x)) for x in column.values()], pa.string())
+        return pl.Series([None if x is None else str(Decimal(x)) for x in column.values()], dtype=pl.String)
     array = column.required_array()
-    supported = _supported(array.type)
-    return array if supported == array.type else pa.array([_text(x, supported) for x in array.to_pylist()], supported)
+    for dtype, bounds in _INTEGERS if pa.types.is_decimal(array.type) else ():
+        if (integers := column.as_integers(bounds)) is not None:
+            return pl.Series(integers, dtype=dtype)
+    if (supported := _supported(array.type)) != array.type:
+        array = pa.array([_text(x, supported) for x in array.to_pylist()], supported)
+    series = pl.Series(array)
+    return series.cast(_native(series.dtype))
+
+
+def _native(dtype: Any) -> Any:
+    """A decimal has all digits, so that arithmetic and `fill_null` do not depend on those of its values."""
+    if isinstance(dtype, pl.Struct):
+        return pl.Struct({field.name: _native(field.dtype) for field in dtype.fields})
+    if isinstance(dtype, pl.List):
+        return pl.List(_native(dtype.inner))
+    if isinstance(dtype, pl.Decimal):
+        return pl.Decimal(_DECIMAL_DIGITS, dtype.scale)
+    if isinstance(dtype, pl.Datetime):
+        return pl.Datetime("us", "UTC")
+    return pl.Float64 if dtype == pl.Float32 else dtype
 
 
 def _supported(arrow_type: Any) -> Any:

@@ -24,6 +24,8 @@ type Point = int | date
 
 ROW_FORMAT = 3
 _OPTIONS = common_pb2.StreamOptions(row_format=ROW_FORMAT, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
+_VALUE_TYPES = """[:find ?name ?type :in $ [?name ...]
+    :where [?a :db/ident ?name] [?a :db/cardinality :db.cardinality/one] [?a :db/valueType ?t] [?t :db/ident ?type]]"""
 
 
 class Handle:
@@ -85,17 +87,21 @@ class Source:
         value.view.MergeFrom(common_pb2.View(**view))
         return replace(self, view=value)
 
+    def value_types(self, attributes: list[Keyword]) -> Call[Batch]:
+        """Reads the types of the cardinality-one attributes among these, outside of any view or transaction."""
+        return Source(self.name, self.seen, level="session").query(_VALUE_TYPES, (attributes,), None, None)
+
     def create(self, exist_ok: bool, schema_on_read: bool, keep_history: bool) -> Call[None]:
         flexibility = database_pb2.SCHEMA_FLEXIBILITY_READ if schema_on_read else database_pb2.SCHEMA_FLEXIBILITY_WRITE
         options = database_pb2.DatabaseOptions(schema_flexibility=flexibility, keep_history=keep_history)
         request = database_pb2.CreateDatabaseRequest(name=self.name, options=options, if_not_exists=exist_ok)
         return CatalogChange(
-            _calls.CREATE, request, None, lambda r: self._note_change(Basis(r.database.incarnation, r.database.t))
+            _calls.CREATE, request, None, lambda r: self.note(Basis(r.database.incarnation, r.database.t))
         )
 
     def delete(self) -> Call[None]:
         request = database_pb2.DeleteDatabaseRequest(name=self.name)
-        return CatalogChange(_calls.DELETE, request, None, lambda _: self._note_change(DELETED))
+        return CatalogChange(_calls.DELETE, request, None, lambda _: self.note(DELETED))
 
     def sync[T](self, t: int | None, timeout: float | None, result: Callable[[Basis], T]) -> Call[T]:
         def finish(response: database_pb2.SyncResponse) -> T:
@@ -271,10 +277,6 @@ class Source:
         bases = (self.newest(), *self.floors)
         latest = max(bases)
         return latest if all(basis.incarnation in (b"", latest.incarnation) for basis in bases) else None
-
-    def _note_change(self, basis: Basis) -> None:
-        self.seen.changed = self.name
-        self.note(basis)
 
     def _commit_note(self) -> _calls.Committed:
         """Returns the function that records the commits of a call. A replayed one may precede the call."""

@@ -14,7 +14,7 @@ import grpc
 
 from annalsdb import _encode, _profile, _results, _session
 from annalsdb._access import Identity
-from annalsdb._calls import Call, ListDatabases, whoami
+from annalsdb._calls import Call, list_databases, whoami
 from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level, format_token
@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     import pandas
     import polars
     import pyarrow
+
+    from annalsdb._arrow import Column
 
 
 def connect(
@@ -113,8 +115,8 @@ class Client:
         list(_drive(self._pool, Source(name, self._seen).delete()))
 
     def list_databases(self) -> list[str]:
-        """Returns the names of the databases, in order."""
-        return _run(self._pool, ListDatabases(self._seen.changed))
+        """Returns the names of the databases, in order. The list is linearizable at every read level."""
+        return _run(self._pool, list_databases())
 
     def whoami(self) -> Identity:
         """Returns the principal that the servers take this client for, and its grants."""
@@ -149,7 +151,8 @@ class View(Handle):
 
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
-        return Rows(_Result(self._pool, self._source.query(query, args, limit, timeout)), _results.as_written)
+        read = self._source.query(query, args, limit, timeout)
+        return Rows(_Result(self._pool, read, self._source), _results.as_written)
 
     def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
         """Subscribes to a query, on a live session that the client opens and closes."""
@@ -402,28 +405,37 @@ class Rows[T]:
 
     def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `pandas`."""
-        from annalsdb import _arrow, _pandas
+        from annalsdb import _pandas
 
-        return _pandas.frame(_arrow.frame_columns(list(self._result.batches())))
+        return _pandas.frame(self._result.frame_columns())
 
     def to_polars(self) -> polars.DataFrame:
         """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `polars`."""
-        from annalsdb import _arrow, _polars
+        from annalsdb import _polars
 
-        return _polars.frame(_arrow.frame_columns(list(self._result.batches())))
+        return _polars.frame(self._result.frame_columns())
 
 
 class _Result:
     """A read that has run. It holds the first chunk and no stream, so it can be dropped at any time."""
 
-    def __init__(self, pool: Pool, call: Call[Batch]) -> None:
-        self._pool, self._call = pool, call
+    def __init__(self, pool: Pool, call: Call[Batch], source: Source | None = None) -> None:
+        self._pool, self._call, self._source = pool, call, source
         self._first = list(_drive(pool, call))
 
     def batches(self) -> Generator[Batch]:
         yield from self._first
         if rest := self._call.rest():
             yield from _results_of(self._pool, rest)
+
+    def frame_columns(self) -> list[Column]:
+        from annalsdb import _arrow
+
+        columns = _arrow.frame_columns(list(self.batches()))
+        if not (self._source and (attributes := _arrow.untyped_attributes(columns))):
+            return columns
+        batches = list(_drive(self._pool, self._source.value_types(attributes)))
+        return _arrow.with_types(columns, dict(row for batch in batches for row in _results.tuples(batch)))
 
 
 def _commit(pool: Pool, call: Call[Report]) -> Report:

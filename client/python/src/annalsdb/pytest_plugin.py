@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 from contextlib import closing
+from os import PathLike
 from typing import Any
 from uuid import uuid4
 
@@ -13,9 +14,21 @@ from annalsdb.testing import DevServer
 
 
 @pytest.fixture(scope="session")
-def annals_server() -> Iterator[DevServer]:
+def annals_settings() -> dict[str, Any]:
+    """The configuration keys of the server. Override it in `conftest.py`."""
+    return {}
+
+
+@pytest.fixture
+def annals_schema() -> str | PathLike[str] | None:
+    """The schema file of `annals_db`. Override it in `conftest.py`."""
+    return None
+
+
+@pytest.fixture(scope="session")
+def annals_server(annals_settings: dict[str, Any]) -> Iterator[DevServer]:
     """An in-memory Annals server, shared by all tests."""
-    with DevServer() as server:
+    with DevServer(settings=annals_settings) as server:
         yield server
 
 
@@ -33,9 +46,14 @@ def annals_client(annals_server: DevServer, annals_options: dict[str, Any]) -> I
 
 
 @pytest.fixture
-def annals_db(annals_client: Client) -> Iterator[Database]:
-    """An empty database that is deleted after the test."""
+def annals_db(
+    annals_server: DevServer, annals_client: Client, annals_schema: str | PathLike[str] | None
+) -> Iterator[Database]:
+    """A database that has only `annals_schema`, and is deleted after the test."""
     database = annals_client.create_database(f"test-{uuid4()}")
+    if annals_schema is not None:
+        annals_server.apply_schema(database.name, annals_schema)
+        database.sync()
     yield database
     annals_client.delete_database(database.name)
 

@@ -29,7 +29,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
     selected = [*cases.types(), *cases.scripted("calls"), *cases.scripted("live"), *cases.live_types()]
-    selected += [*cases.scripted("references"), *cases.scripted("transactions")]
+    selected += [*cases.scripted("references"), *cases.scripted("transactions"), *cases.scripted("typed")]
     if not arguments.in_process:
         selected += _network_cases(arguments.smoke)
     if not arguments.smoke:

@@ -38,8 +38,12 @@ class Case:
 
 def scripted(name: str) -> Iterator[Case]:
     """Yields the cases of a file of `suite/`."""
+    before: list[Form] = []
     for case in map(edn.fields, edn.read((SUITE / f"{name}.edn").read_text())):
-        yield Case(f"{name}/{case['id']}", [step_of(step) for step in case["steps"]])
+        if "before-each" in case:
+            before = case["before-each"]
+        else:
+            yield Case(f"{name}/{case['id']}", [step_of(step) for step in [*before, *case["steps"]]])
 
 
 def types() -> Iterator[Case]:

@@ -188,7 +188,7 @@ def _matches(step: Step, got: Any) -> bool:
         return True
     if operation in ROW_OPERATIONS:
         return (compare.ordered if step.get("ordered") else compare.unordered)(expected, got)
-    if operation in ("pull", "entity"):
+    if operation in ("pull", "entity", "fill"):
         return compare.matches(expected, got)
     if operation == "next":
         return snapshots.matches(expected, got, bool(step.get("ordered")))

@@ -246,7 +246,7 @@ class CheckedFact(_message.Message):
     fact: str
     visible: bool
     reason: str
-    def __init__(self, fact: _Optional[str] = ..., visible: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, fact: _Optional[str] = ..., visible: bool = ..., reason: _Optional[str] = ...) -> None: ...
 
 class CheckedTransaction(_message.Message):
     __slots__ = ("allowed", "reason")
@@ -254,7 +254,7 @@ class CheckedTransaction(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     allowed: bool
     reason: str
-    def __init__(self, allowed: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, allowed: bool = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ForwardedCaller(_message.Message):
     __slots__ = ("principal", "key_id", "claims", "expires_ms", "databases")

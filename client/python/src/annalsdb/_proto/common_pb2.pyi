@@ -119,7 +119,7 @@ class View(_message.Message):
     as_of: TimePoint
     since: TimePoint
     history: bool
-    def __init__(self, as_of: _Optional[_Union[TimePoint, _Mapping]] = ..., since: _Optional[_Union[TimePoint, _Mapping]] = ..., history: _Optional[bool] = ...) -> None: ...
+    def __init__(self, as_of: _Optional[_Union[TimePoint, _Mapping]] = ..., since: _Optional[_Union[TimePoint, _Mapping]] = ..., history: bool = ...) -> None: ...
 
 class TimePoint(_message.Message):
     __slots__ = ("t_or_tx", "instant_ms")
@@ -215,7 +215,7 @@ class StreamOptions(_message.Message):
     row_format: int
     answer_bytes: int
     chunk_rows: int
-    def __init__(self, timeout_ms: _Optional[int] = ..., chunk_bytes: _Optional[int] = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ..., want_stats: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., row_format: _Optional[int] = ..., answer_bytes: _Optional[int] = ..., chunk_rows: _Optional[int] = ...) -> None: ...
+    def __init__(self, timeout_ms: _Optional[int] = ..., chunk_bytes: _Optional[int] = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ..., want_stats: bool = ..., resume_token: _Optional[bytes] = ..., row_format: _Optional[int] = ..., answer_bytes: _Optional[int] = ..., chunk_rows: _Optional[int] = ...) -> None: ...
 
 class Tempid(_message.Message):
     __slots__ = ("name", "entity")

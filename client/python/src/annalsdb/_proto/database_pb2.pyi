@@ -22,7 +22,7 @@ class DatabaseOptions(_message.Message):
     KEEP_HISTORY_FIELD_NUMBER: _ClassVar[int]
     schema_flexibility: SchemaFlexibility
     keep_history: bool
-    def __init__(self, schema_flexibility: _Optional[_Union[SchemaFlexibility, str]] = ..., keep_history: _Optional[bool] = ...) -> None: ...
+    def __init__(self, schema_flexibility: _Optional[_Union[SchemaFlexibility, str]] = ..., keep_history: bool = ...) -> None: ...
 
 class DatabaseInfo(_message.Message):
     __slots__ = ("name", "incarnation", "options", "t", "lineage", "root_hash", "root_t")
@@ -52,7 +52,7 @@ class CreateDatabaseRequest(_message.Message):
     options: DatabaseOptions
     timeout_ms: int
     if_not_exists: bool
-    def __init__(self, name: _Optional[str] = ..., options: _Optional[_Union[DatabaseOptions, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., if_not_exists: _Optional[bool] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., options: _Optional[_Union[DatabaseOptions, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., if_not_exists: bool = ...) -> None: ...
 
 class CreateDatabaseResponse(_message.Message):
     __slots__ = ("database", "created")
@@ -60,7 +60,7 @@ class CreateDatabaseResponse(_message.Message):
     CREATED_FIELD_NUMBER: _ClassVar[int]
     database: DatabaseInfo
     created: bool
-    def __init__(self, database: _Optional[_Union[DatabaseInfo, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
+    def __init__(self, database: _Optional[_Union[DatabaseInfo, _Mapping]] = ..., created: bool = ...) -> None: ...
 
 class DeleteDatabaseRequest(_message.Message):
     __slots__ = ("name", "timeout_ms")

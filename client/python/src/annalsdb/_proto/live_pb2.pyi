@@ -39,7 +39,7 @@ class LiveOpen(_message.Message):
     for_replica: bool
     seen: HistoryPoint
     fragments: bool
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., min_interval_ms: _Optional[int] = ..., row_format: _Optional[int] = ..., for_replica: _Optional[bool] = ..., seen: _Optional[_Union[HistoryPoint, _Mapping]] = ..., fragments: _Optional[bool] = ...) -> None: ...
+    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., min_interval_ms: _Optional[int] = ..., row_format: _Optional[int] = ..., for_replica: bool = ..., seen: _Optional[_Union[HistoryPoint, _Mapping]] = ..., fragments: bool = ...) -> None: ...
 
 class HistoryPoint(_message.Message):
     __slots__ = ("t", "instant_ms", "fingerprint")
@@ -101,7 +101,7 @@ class LiveTransaction(_message.Message):
     data: _common_pb2.TransactionData
     resent: bool
     made_on: _containers.RepeatedCompositeFieldContainer[HistoryPoint]
-    def __init__(self, tx_id: _Optional[bytes] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., resent: _Optional[bool] = ..., made_on: _Optional[_Iterable[_Union[HistoryPoint, _Mapping]]] = ...) -> None: ...
+    def __init__(self, tx_id: _Optional[bytes] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., resent: bool = ..., made_on: _Optional[_Iterable[_Union[HistoryPoint, _Mapping]]] = ...) -> None: ...
 
 class LiveResponse(_message.Message):
     __slots__ = ("changes", "outcomes", "advance", "error", "former_idents", "fragment")
@@ -149,7 +149,7 @@ class LiveAdvance(_message.Message):
     schema_on_read: bool
     fingerprint: bytes
     mark: int
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ..., fingerprint: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: bool = ..., fingerprint: _Optional[bytes] = ..., mark: _Optional[int] = ...) -> None: ...
 
 class LiveChange(_message.Message):
     __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token", "digest")
@@ -177,7 +177,7 @@ class LiveChange(_message.Message):
     ended: bool
     resume_token: bytes
     digest: bytes
-    def __init__(self, id: _Optional[int] = ..., reset: _Optional[bool] = ..., header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., splices: _Optional[_Iterable[_Union[Splice, _Mapping]]] = ..., rows: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ..., retracted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., asserted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., error: _Optional[bytes] = ..., ended: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., digest: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., reset: bool = ..., header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., splices: _Optional[_Iterable[_Union[Splice, _Mapping]]] = ..., rows: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ..., retracted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., asserted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., error: _Optional[bytes] = ..., ended: bool = ..., resume_token: _Optional[bytes] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class Splice(_message.Message):
     __slots__ = ("at", "removed", "inserted")

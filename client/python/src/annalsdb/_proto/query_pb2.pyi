@@ -49,7 +49,7 @@ class QueryRequest(_message.Message):
     options: _common_pb2.StreamOptions
     inputs: _containers.RepeatedCompositeFieldContainer[QueryInput]
     positional: bool
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., query: _Optional[str] = ..., args: _Optional[_Iterable[str]] = ..., options: _Optional[_Union[_common_pb2.StreamOptions, _Mapping]] = ..., inputs: _Optional[_Iterable[_Union[QueryInput, _Mapping]]] = ..., positional: _Optional[bool] = ...) -> None: ...
+    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., query: _Optional[str] = ..., args: _Optional[_Iterable[str]] = ..., options: _Optional[_Union[_common_pb2.StreamOptions, _Mapping]] = ..., inputs: _Optional[_Iterable[_Union[QueryInput, _Mapping]]] = ..., positional: bool = ...) -> None: ...
 
 class QueryInput(_message.Message):
     __slots__ = ("value", "database", "rows", "edn")
@@ -123,7 +123,7 @@ class ExplainRequest(_message.Message):
     ANALYZE_FIELD_NUMBER: _ClassVar[int]
     query: QueryRequest
     analyze: bool
-    def __init__(self, query: _Optional[_Union[QueryRequest, _Mapping]] = ..., analyze: _Optional[bool] = ...) -> None: ...
+    def __init__(self, query: _Optional[_Union[QueryRequest, _Mapping]] = ..., analyze: bool = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
     __slots__ = ("incarnation", "basis_t", "text", "data", "mark")
@@ -260,7 +260,7 @@ class IndexPullRequest(_message.Message):
     reverse: bool
     options: _common_pb2.StreamOptions
     start_values: _containers.RepeatedCompositeFieldContainer[_value_pb2.Value]
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., index: _Optional[_Union[IndexKind, str]] = ..., selector: _Optional[str] = ..., start: _Optional[_Iterable[str]] = ..., reverse: _Optional[bool] = ..., options: _Optional[_Union[_common_pb2.StreamOptions, _Mapping]] = ..., start_values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ...) -> None: ...
+    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., index: _Optional[_Union[IndexKind, str]] = ..., selector: _Optional[str] = ..., start: _Optional[_Iterable[str]] = ..., reverse: bool = ..., options: _Optional[_Union[_common_pb2.StreamOptions, _Mapping]] = ..., start_values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ...) -> None: ...
 
 class IndexPullResponse(_message.Message):
     __slots__ = ("header", "chunk", "trailer")

@@ -31,7 +31,7 @@ class TransactRequest(_message.Message):
     caller: bytes
     resent: bool
     compatible_dialect: bool
-    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ..., resent: _Optional[bool] = ..., compatible_dialect: _Optional[bool] = ...) -> None: ...
+    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: bool = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ..., resent: bool = ..., compatible_dialect: bool = ...) -> None: ...
 
 class TransactResponse(_message.Message):
     __slots__ = ("report", "replayed")
@@ -39,7 +39,7 @@ class TransactResponse(_message.Message):
     REPLAYED_FIELD_NUMBER: _ClassVar[int]
     report: _common_pb2.TransactionReport
     replayed: bool
-    def __init__(self, report: _Optional[_Union[_common_pb2.TransactionReport, _Mapping]] = ..., replayed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, report: _Optional[_Union[_common_pb2.TransactionReport, _Mapping]] = ..., replayed: bool = ...) -> None: ...
 
 class TxStatusRequest(_message.Message):
     __slots__ = ("database", "incarnation", "tx_id")
@@ -59,7 +59,7 @@ class TxStatusResponse(_message.Message):
     t: int
     incarnation: bytes
     in_flight: bool
-    def __init__(self, t: _Optional[int] = ..., incarnation: _Optional[bytes] = ..., in_flight: _Optional[bool] = ...) -> None: ...
+    def __init__(self, t: _Optional[int] = ..., incarnation: _Optional[bytes] = ..., in_flight: bool = ...) -> None: ...
 
 class TransactStreamRequest(_message.Message):
     __slots__ = ("start", "transaction")
@@ -83,7 +83,7 @@ class TransactStreamStart(_message.Message):
     answer_bytes: int
     seen_t: int
     seen_lineage: bytes
-    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., omit_datoms: _Optional[bool] = ..., answer_bytes: _Optional[int] = ..., seen_t: _Optional[int] = ..., seen_lineage: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., omit_datoms: bool = ..., answer_bytes: _Optional[int] = ..., seen_t: _Optional[int] = ..., seen_lineage: _Optional[bytes] = ...) -> None: ...
 
 class StreamedTransaction(_message.Message):
     __slots__ = ("tx_id", "tx_data", "data", "traceparent", "resent")
@@ -97,7 +97,7 @@ class StreamedTransaction(_message.Message):
     data: _common_pb2.TransactionData
     traceparent: str
     resent: bool
-    def __init__(self, tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., traceparent: _Optional[str] = ..., resent: _Optional[bool] = ...) -> None: ...
+    def __init__(self, tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., traceparent: _Optional[str] = ..., resent: bool = ...) -> None: ...
 
 class TransactStreamResponse(_message.Message):
     __slots__ = ("committed",)

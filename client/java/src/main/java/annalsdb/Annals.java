@@ -29,6 +29,8 @@ public final class Annals {
     /** A property of a reference with a {@link #target}: deleting the target deletes the referring entity too. */
     public static final Map<String, ?> ON_DELETE_CASCADE = Map.of("db.ref/onDelete", kw("cascade"));
 
+    static final Duration DEFAULT_TIMEOUT = Duration.ofMinutes(1);
+
     private Annals() {}
 
     /** Connects with the profile of {@link Profile#find}. */
@@ -38,7 +40,7 @@ public final class Annals {
 
     /** Connects with a timeout of one minute. */
     public static Client connect(Profile profile) {
-        return connect(profile, Duration.ofMinutes(1));
+        return connect(profile, DEFAULT_TIMEOUT);
     }
 
     /**
@@ -57,6 +59,11 @@ public final class Annals {
     /** Returns a keyword. */
     public static Keyword kw(String name) {
         return new Keyword(name);
+    }
+
+    /** Returns a pulled entity as a record, as {@link Database#pull(String, Object, Class)} fills it. Null stays null. */
+    public static <T extends Record> T into(Class<T> type, Map<?, ?> entity) {
+        return Mapper.as(entity, type);
     }
 
     /** Returns a lookup ref. */

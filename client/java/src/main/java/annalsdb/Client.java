@@ -9,8 +9,6 @@ import annalsdb.internal.DeleteDatabaseResponse;
 import annalsdb.internal.ListDatabasesRequest;
 import annalsdb.internal.ListDatabasesResponse;
 import annalsdb.internal.SchemaFlexibility;
-import annalsdb.internal.SyncRequest;
-import annalsdb.internal.SyncResponse;
 import annalsdb.internal.WhoAmIRequest;
 import annalsdb.internal.WhoAmIResponse;
 import com.google.protobuf.ByteString;
@@ -40,7 +38,6 @@ public final class Client implements AutoCloseable {
         /** By database, the {@code nanoTime} at which the last successful sync started. */
         final Map<String, Long> syncedAt = new ConcurrentHashMap<>();
         final Outcomes outcomes = new Outcomes();
-        volatile String lastChanged;
     }
 
     Client(Pool pool, Duration timeout) {
@@ -104,7 +101,6 @@ public final class Client implements AutoCloseable {
             // After such a retry, DB_EXISTS means that it has other options.
             throw Outcomes.ofCatalogChange(e, call.inDoubt && !e.code().equals("DB_EXISTS"));
         }
-        session.lastChanged = name;
         session.seen.record(name, new Basis(created.getIncarnation(), created.getT(), 0), 0);
         return database(name);
     }
@@ -117,24 +113,13 @@ public final class Client implements AutoCloseable {
         } catch (AnnalsException e) {
             if (!(call.inDoubt && e.code().equals("DB_NOT_FOUND"))) throw Outcomes.ofCatalogChange(e, call.inDoubt);
         }
-        session.lastChanged = name;
         // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
         session.seen.record(name, new Basis(ByteString.copyFrom(new byte[16]), 0, 0), 0);
     }
 
-    /** Returns the names of all databases in order. */
+    /** Returns the names of all databases in order. The list is linearizable at every read level. */
     public List<String> listDatabases() {
         var call = call("ListDatabases", ListDatabasesResponse.getDefaultInstance());
-        if (session.lastChanged != null) {
-            // The request has no read level, so first make the server catch up with this client's change.
-            var catchUp = call("Sync", SyncResponse.getDefaultInstance());
-            try {
-                catchUp.unary(SyncRequest.newBuilder().setDatabase(session.lastChanged).build());
-            } catch (NotFoundException deleted) {
-                // The server has caught up in this case too.
-            }
-            call.lease.route = catchUp.lease.route;
-        }
         var response = call.unary(ListDatabasesRequest.getDefaultInstance());
         return response.getDatabasesList().stream().map(DatabaseInfo::getName).toList();
     }

@@ -269,7 +269,7 @@ public final class Database implements DatabaseReader {
     }
 
     /**
-     * Returns the attributes of an entity that a pattern selects. The map is empty if the pattern finds nothing. Its
+     * Returns the attributes of an entity that a pattern selects, or null if the pattern finds nothing. The
      * keys are strings, unless the pattern renames one with {@code :as} to another type.
      */
     @Override
@@ -287,10 +287,10 @@ public final class Database implements DatabaseReader {
     /** Pulls into a record. See {@link Attribute} for how its components are matched. */
     @Override
     public <T extends Record> Optional<T> pull(String pattern, Object entity, Class<T> type) {
-        return Optional.of(pull(pattern, entity)).filter(map -> !map.isEmpty()).map(map -> Mapper.as(map, type));
+        return Mapper.pulled(pattern, pull(pattern, entity), type);
     }
 
-    /** Returns all attributes of an entity. The map is empty if there is no such entity. */
+    /** Returns all attributes of an entity, or null if there is no such entity. */
     @Override
     public Map<Object, Object> entity(Object entity) {
         long covered = seenCount();
@@ -301,8 +301,7 @@ public final class Database implements DatabaseReader {
         var basis = new Basis(response.getIncarnation(), response.getBasisT(), response.getMark());
         finishRead(basis, response.getTransactionToken(), covered);
         var found = Decoder.entity(response.getValues(0));
-        if (found.size() == 1) found.remove("db/id"); // the server returns this for any id
-        return found;
+        return found == null || Mapper.isBare(found) ? null : found; // the server returns that for any id
     }
 
     /** Returns the datoms of an index that start with the components. The rows fit {@link Datom}. */

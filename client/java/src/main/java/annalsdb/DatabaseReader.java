@@ -24,13 +24,13 @@ public sealed interface DatabaseReader permits Database, Tx {
     /** Runs a query. */
     Rows query(String query, Object... args);
 
-    /** Returns the attributes of an entity that a pattern selects. */
+    /** Returns the attributes of an entity that a pattern selects, or null if it has none of them. */
     Map<Object, Object> pull(String pattern, Object entity);
 
     /** Pulls into a record. */
     <T extends Record> Optional<T> pull(String pattern, Object entity, Class<T> type);
 
-    /** Returns all attributes of an entity. */
+    /** Returns all attributes of an entity, or null if there is no such entity. */
     Map<Object, Object> entity(Object entity);
 
     /** Returns the datoms of an index that start with the components. */

@@ -72,17 +72,16 @@ final class Decoder {
             Map.copyOf(tempIds), new AnnotatedDatoms(datoms, basis));
     }
 
-    /** Returns a pulled map, which is empty if nothing was found. */
+    /** Returns a pulled map, or null if nothing was found. */
     static Map<Object, Object> entity(Value value) {
         return pulled(value(value));
     }
 
     /** As {@link #entity}, for a value that is already decoded. */
     static Map<Object, Object> pulled(Object value) {
+        if (!(value instanceof Map<?, ?> map)) return null;
         var entity = new LinkedHashMap<Object, Object>();
-        if (value instanceof Map<?, ?> map) {
-            map.forEach((key, item) -> entity.put(key instanceof Keyword keyword ? keyword.name() : key, item));
-        }
+        map.forEach((key, item) -> entity.put(key instanceof Keyword keyword ? keyword.name() : key, item));
         return entity;
     }
 

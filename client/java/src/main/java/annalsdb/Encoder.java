@@ -57,7 +57,6 @@ final class Encoder {
             case ZonedDateTime v -> value(v.toInstant(), depth);
             case LocalDate v -> value(v.atStartOfDay(ZoneOffset.UTC), depth);
             case Date v -> value(temporal(v), depth);
-            case Enum<?> v -> out.setStringValue(v.name()).build();
             case Optional<?> v -> value(v.orElse(null), depth);
             case Row v -> value(v.toList(), depth);
             case Datom v -> value(Arrays.asList(v.e(), v.a(), v.v(), v.tx(), v.added()), depth);
@@ -73,7 +72,7 @@ final class Encoder {
             case Collection<?> v -> out.setVectorValue(list(values(v, depth))).build();
             case Map<?, ?> v -> out.setMapValue(map(v, depth)).build();
             case Record v -> out.setMapValue(map(Mapper.toMap(v), depth)).build();
-            default -> throw unsupported(value);
+            default -> value(Optional.ofNullable(Scalars.sent(value)).orElseThrow(() -> unsupported(value)), depth);
         };
     }
 
@@ -128,7 +127,9 @@ final class Encoder {
     private static AnnalsException unsupported(Object value) {
         String hint = value instanceof LocalDateTime ? "specify its time zone with atZone or atOffset"
             : value instanceof float[] || value instanceof double[] ? "pass a List, or Annals.vector(values) for a vector"
-            : value.getClass().isArray() ? "pass a List" : "pass a Map, or a record with @Attribute";
+            : value.getClass().isArray() ? "pass a List"
+            : value.getClass().getName().startsWith("java.") ? "convert it to a string, a number or an Instant"
+            : "pass a Map, or a record with @Attribute";
         String message = "cannot send a value of type " + value.getClass().getTypeName();
         return new Failure("incorrect", "INVALID_ARGUMENT", message, hint).exception();
     }

@@ -7,7 +7,7 @@ import java.util.Optional;
  * The result of a live query or pull at one basis. Snapshots share their values, so do not modify the maps, sets and
  * arrays in them.
  *
- * @param <T> a {@link Row} of a query, or the map of a pulled entity
+ * @param <T> a {@link Row} of a query, or the map of a pulled entity, which is null if the pull finds nothing
  * @param t the basis
  * @param rows the complete result in order; empty if there is an error
  * @param added the rows that the previous snapshot of the subscription did not have

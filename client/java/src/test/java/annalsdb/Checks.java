@@ -1,11 +1,13 @@
 package annalsdb;
 
+import java.util.Objects;
+
 /** Assertions for the test programs. */
 final class Checks {
     private Checks() {}
 
     static void equal(Object got, Object expected) {
-        if (!expected.equals(got)) throw new AssertionError("got " + got + ", expected " + expected);
+        if (!Objects.equals(expected, got)) throw new AssertionError("got " + got + ", expected " + expected);
     }
 
     static AnnalsException fails(String code, Runnable call) {

@@ -112,7 +112,7 @@ final class ClientTest {
         equal(shop.query("[:find ?p ?c :in $ [[?p ?c]]]", rows).stream().toList(), rows);
         var item = shop.pull("[*]", Annals.lookup("item/code", FIRST.code()));
         equal(shop.entity(item), item);
-        equal(shop.entity(999_999), Map.of());
+        equal(shop.entity(999_999), null);
         Object map = shop.query(echo, new Edn("{\"a\" 1, :a 2}")).iterator().next().get(0);
         equal(shop.query(echo, map).iterator().next().get(0), map);
     }

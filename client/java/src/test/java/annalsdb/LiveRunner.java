@@ -68,7 +68,7 @@ final class LiveRunner {
             case "query" -> source(session.subscribe(query, list(q.get("args")).toArray()),
                 snapshot -> rows(snapshot, row -> json(row.toList())));
             case "pull" -> source(session.subscribePull(pattern, list(q.get("entities"))),
-                snapshot -> rows(snapshot, map -> new Object[] {Runner.entity(map)}));
+                snapshot -> rows(snapshot, map -> new Object[] {json(map)}));
             default -> source(session.subscribeScope(query, list(q.get("args")), pattern), LiveRunner::scope);
         };
     }

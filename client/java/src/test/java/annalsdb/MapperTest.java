@@ -10,13 +10,24 @@ import annalsdb.internal.QueryInput;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.net.URI;
+import java.time.Duration;
 import java.time.Instant;
+import java.time.LocalTime;
+import java.time.MonthDay;
+import java.time.Period;
+import java.time.Year;
+import java.time.YearMonth;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
 import java.util.Arrays;
 import java.util.Collection;
+import java.util.Currency;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.TimeZone;
 import java.util.UUID;
 
 /** Tests that nested pulls fill records, and that nil is null. */
@@ -36,6 +47,10 @@ final class MapperTest {
 
     record Count(long n, long value) {}
 
+    record Order(String id, String note) {}
+
+    record Id(long id) {}
+
     public static void main(String[] args) throws Exception {
         try (var server = TestServer.start(); var client = Annals.connect(server.profile())) {
             var db = client.createDatabase("test");
@@ -48,6 +63,9 @@ final class MapperTest {
             aKeyMayBeRenamedToAString(db);
             nilIsNullInAColumnOfAnyType(db);
             nullIsSentAsNil(db);
+            valuesOfTheStandardLibraryAreStrings(db);
+            aWildcardFindsNoDeletedEntity(db);
+            theEntityIdDoesNotFillAnIdOfAnotherType();
         }
     }
 
@@ -82,6 +100,36 @@ final class MapperTest {
         try (var subscription = db.subscribe(ECHO, nil)) {
             equal(subscription.next().added().get(0).as(Pair.class), new Pair(2, null));
         }
+    }
+
+    private static void valuesOfTheStandardLibraryAreStrings(Database db) {
+        var zone = ZoneId.of("Europe/Berlin");
+        var texts = Map.<Object, String>ofEntries(Map.entry(zone, "Europe/Berlin"), Map.entry(ZoneOffset.ofHours(2), "+02:00"),
+            Map.entry(TimeZone.getTimeZone(zone), "Europe/Berlin"), Map.entry(Currency.getInstance("EUR"), "EUR"),
+            Map.entry(Locale.GERMANY, "de-DE"), Map.entry(Year.of(2026), "2026"), Map.entry(YearMonth.of(2026, 3), "2026-03"),
+            Map.entry(MonthDay.of(3, 4), "--03-04"), Map.entry(LocalTime.of(9, 30), "09:30"),
+            Map.entry(Duration.ofMinutes(90), "PT1H30M"), Map.entry(Period.ofMonths(2), "P2M"));
+        texts.forEach((value, text) -> {
+            Class<?> type = value == zone ? ZoneId.class : value instanceof TimeZone ? TimeZone.class : value.getClass();
+            Row row = db.query("[:find ?x :in ?x]", value).stream().toList().getFirst();
+            equal(List.of(row.get(0), row.get(0, type)), List.of(text, value));
+            fails("INVALID_ARGUMENT", () -> Mapper.as("not valid", type));
+        });
+        equal(Mapper.as(Instant.parse("2026-03-01T00:00:00Z"), YearMonth.class), YearMonth.of(2026, 3));
+        fails("INVALID_ARGUMENT", () -> Mapper.as(Instant.parse("2026-03-02T00:00:00Z"), YearMonth.class));
+    }
+
+    private static void aWildcardFindsNoDeletedEntity(Database db) {
+        long id = db.transact(List.of(Map.of("db/id", "new", "node/name", "gone"))).tempIds().get("new");
+        db.transact(List.of(Annals.retractEntity(id)));
+        for (String pattern : List.of("[*]", "[:db/id * {:node/parent [*]}]", "[{:node/parent [*]} * :db/id]")) {
+            equal(db.pull(pattern, id, Id.class), Optional.empty());
+        }
+        equal(db.pull("[:db/id {:node/parent [*]}]", id, Id.class), Optional.of(new Id(id)));
+    }
+
+    private static void theEntityIdDoesNotFillAnIdOfAnotherType() {
+        equal(Annals.into(Order.class, Map.of("db/id", 7L, "order/note", "a")), new Order(null, "a"));
     }
 
     private static void nullIsSentAsNil(Database db) {

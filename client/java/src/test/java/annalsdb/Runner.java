@@ -185,8 +185,9 @@ final class Runner {
             case "pipeline" -> pipeline(db, (List<?>) q.get("transactions"), Boolean.TRUE.equals(q.get("lockstep")));
             case "query" -> rows(db.query((String) q.get("query"), list(q.get("args")).toArray()));
             case "explain" -> db.explain((String) q.get("query"), list(q.get("args")).toArray());
-            case "pull" -> entity(db.pull((String) q.get("pattern"), value(q.get("entity"))));
-            case "entity" -> entity(db.entity(value(q.get("entity"))));
+            case "fill" -> ModelRunner.fill(db, q);
+            case "pull" -> json(db.pull((String) q.get("pattern"), value(q.get("entity"))));
+            case "entity" -> json(db.entity(value(q.get("entity"))));
             case "datoms" -> rows(db.datoms(Index.valueOf(((String) q.get("index")).toUpperCase(Locale.ROOT)),
                 list(q.get("components")).toArray()));
             case "index_range" ->
@@ -234,7 +235,7 @@ final class Runner {
         return json == null ? List.of() : value(json) instanceof List<?> list ? list : List.of(value(json));
     }
 
-    private static Object value(Object json) {
+    static Object value(Object json) {
         if (json instanceof List<?> list) return list.stream().map(Runner::value).toList();
         if (!(json instanceof Map<?, ?> object)) return json;
         if (object.get("map") instanceof List<?> entries) {
@@ -276,10 +277,6 @@ final class Runner {
         if (value instanceof BigInteger) return Map.of("bigint", value.toString());
         if (value instanceof BigDecimal) return Map.of("bigdec", value.toString());
         return Map.of(value.getClass().getSimpleName().toLowerCase(Locale.ROOT), value.toString());
-    }
-
-    static Object entity(Map<Object, Object> map) {
-        return map.isEmpty() ? null : json(map);
     }
 
     private static Object rows(Rows rows) {

@@ -179,7 +179,7 @@ final class SerializableTest {
             Map.of("db/id", "key", "key/booking", "new", "b/guest", "ann"))).tempIds();
         fails("ENTITY_REFERENCED", () -> db.transact(List.of(Annals.retractEntity(ids.get("new")))));
         db.transact(List.of(Annals.retractEntity(ids.get("new")), Annals.retractEntity(ids.get("bill"))));
-        equal(db.entity(ids.get("key")), Map.of());
+        equal(db.entity(ids.get("key")), null);
     }
 
     private static Report commitAsRival(Database db, List<?> forms) {
