@@ -14,12 +14,12 @@ pd, pl, _ = map(pytest.importorskip, ("pandas", "polars", "pyarrow"))
 
 type Steps = dict[str, Callable[[Any], Any]]
 
-TYPES = {"n": int, "at": datetime, "shop": str, "price": Decimal, "qty": int, "weight": float, "paid": bool}
+TYPES = {"n": int, "at": datetime, "month": int, "shop": str, "price": Decimal, "qty": int, "weight": float, "paid": bool}
 TYPES |= {"rate": "float", "kind": "keyword", "points": "bigint"}
-OPTIONAL = list(TYPES)[2:]
+OPTIONAL = list(TYPES)[3:]
 COLUMNS = f"""[:find ?n ?at ?day ?month ?total {" ".join(f"?{name}" for name in OPTIONAL)} :in $ ?year
     :where [?s :sale/n ?n] [?s :sale/at ?at] [(year ?at) ?y] [(= ?y ?year)]
-           [(date-trunc :day ?at "UTC") ?day] [(date-part :month ?at "UTC") ?month]
+           [(date-trunc :day ?at "UTC") ?day] [?s :sale/month ?month]
            {" ".join(f"(optional [?s :sale/{name} ?{name}])" for name in OPTIONAL)} [(* ?price ?qty) ?total]
     :order-by ?n]"""
 PULL = f"""[:find (pull ?s [{" ".join(f"[:sale/{name} :as :{name}]" for name in TYPES)}]) :in $ ?year
@@ -93,7 +93,7 @@ def db(annals_client: Client) -> Iterator[Database]:
     sales = []
     for year in YEARS[:-1]:
         for n, (shop, price) in enumerate([("a", "10"), ("a", "15"), ("b", "7"), ("b", "99"), ("c", "1")]):
-            sale = {"n": n, "at": datetime(year, 1 + n // 2, 5, 3, 4, 5, 6000, UTC)}
+            sale = {"n": n, "at": datetime(year, 1 + n // 2, 5, 3, 4, 5, 6000, UTC), "month": 1 + n // 2}
             amounts = [shop, Decimal(price), n + 8, n / 3, n % 2 == 0, n / 4, kw(f"k/{shop}"), BigInt(n * 7)]
             if year == FULL or (year == GAPS and n != 2):
                 sale |= zip(OPTIONAL, amounts, strict=True)
@@ -165,12 +165,17 @@ def test_a_quiet_year_has_the_types_of_a_busy_one(db: Database, query: str) -> N
 
 
 def test_aggregates_and_windows_of_no_rows_have_types(db: Database) -> None:
-    query = """[:find ?shop (sum ?qty) (avg ?qty) (sum ?price) (max ?day) (max ?rank) :with ?s :in $ % ?year
+    query = """[:find ?shop (sum ?qty) (avg ?qty) (sum ?price) (max ?day) (max ?rank) ?y :with ?s :in $ % ?year
         :where (sold ?s ?at) [(year ?at) ?y] [(= ?y ?year)] [(date-trunc :day ?at "UTC") ?day] [?s :sale/qty ?qty]
                [?s :sale/price ?price] [?s :sale/shop ?name] [(str ?name "!") ?shop]
                [(over (rank) :order-by ?at) ?rank]]"""
     full, no_rows = (db.query(query, Edn("[[(sold ?s ?at) [?s :sale/at ?at]]]"), year) for year in (FULL, NO_ROWS))
     assert no_rows.to_polars().schema == full.to_polars().schema
+
+
+def test_arithmetic_on_a_bigint_is_not_taken_for_a_long(db: Database) -> None:
+    query = "[:find (sum ?more) :with ?s :where [?s :sale/n -1] [?s :sale/points ?points] [(inc ?points) ?more]]"
+    assert db.query(query).to_polars().dtypes == [pl.Null]
 
 
 def test_a_frame_with_gaps_can_be_written_back(db: Database) -> None:
