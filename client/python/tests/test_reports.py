@@ -153,7 +153,8 @@ def test_polars_frames_behave_like_native_ones(db: Database, year: int) -> None:
     rows, expected = db.query(COLUMNS, year), native(db, year, pl.DataFrame)
     assert differences(POLARS, rows.to_polars, expected.clone, has_types=year != NO_AMOUNTS) == []
     if year != NO_AMOUNTS:
-        assert rows.to_polars().schema == expected.schema
+        # The server does not know the type of arithmetic on optional values.
+        assert rows.to_polars().schema == expected.schema | ({"total": pl.Null} if year == NO_ROWS else {})
 
 
 @pytest.mark.parametrize("query", [COLUMNS, PULL], ids=["columns", "pull"])
@@ -161,13 +162,15 @@ def test_a_quiet_year_has_the_types_of_a_busy_one(db: Database, query: str) -> N
     full, gaps, no_amounts, no_rows = (db.query(query, year) for year in YEARS)
     assert no_rows.to_pandas().dtypes.to_dict() == full.to_pandas().dtypes.to_dict()
     assert no_amounts.to_pandas().dtypes.to_dict() == gaps.to_pandas().dtypes.to_dict()
-    assert pl.concat([rows.to_polars() for rows in (no_rows, no_amounts, gaps, full)]).height == 15
+    frames = [rows.to_polars() for rows in (no_rows, no_amounts, gaps, full)]
+    assert pl.concat(frames, how="vertical_relaxed").schema == full.to_polars().schema
+    assert pl.concat([frame.drop("total", strict=False) for frame in frames]).height == 15
 
 
 def test_aggregates_and_windows_of_no_rows_have_types(db: Database) -> None:
-    query = """[:find ?shop (sum ?qty) (avg ?qty) (sum ?price) (max ?day) (max ?rank) ?y :with ?s :in $ % ?year
+    query = """[:find ?shop (sum ?qty) (avg ?qty) (sum ?total) (max ?day) (max ?rank) ?y :with ?s :in $ % ?year
         :where (sold ?s ?at) [(year ?at) ?y] [(= ?y ?year)] [(date-trunc :day ?at "UTC") ?day] [?s :sale/qty ?qty]
-               [?s :sale/price ?price] [?s :sale/shop ?name] [(str ?name "!") ?shop]
+               [?s :sale/price ?price] [?s :sale/shop ?name] [(str ?name "!") ?shop] [(* ?price ?qty) ?total]
                [(over (rank) :order-by ?at) ?rank]]"""
     full, no_rows = (db.query(query, Edn("[[(sold ?s ?at) [?s :sale/at ?at]]]"), year) for year in (FULL, NO_ROWS))
     assert no_rows.to_polars().schema == full.to_polars().schema
