@@ -14,8 +14,8 @@ pd, pl, _ = map(pytest.importorskip, ("pandas", "polars", "pyarrow"))
 
 type Steps = dict[str, Callable[[Any], Any]]
 
-TYPES = {"n": int, "at": datetime, "month": int, "shop": str, "price": Decimal, "qty": int, "weight": float, "paid": bool}
-TYPES |= {"rate": "float", "kind": "keyword", "points": "bigint"}
+TYPES = {"n": int, "at": datetime, "month": int, "shop": str, "price": Decimal, "qty": int}
+TYPES |= {"weight": float, "paid": bool, "rate": "float", "kind": "keyword", "points": "bigint"}
 OPTIONAL = list(TYPES)[3:]
 COLUMNS = f"""[:find ?n ?at ?day ?month ?total {" ".join(f"?{name}" for name in OPTIONAL)} :in $ ?year
     :where [?s :sale/n ?n] [?s :sale/at ?at] [(year ?at) ?y] [(= ?y ?year)]
