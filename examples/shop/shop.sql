@@ -24,7 +24,7 @@ CREATE TABLE product (
 CREATE INDEX product_name ON product (name);
 CREATE TABLE tag (id integer PRIMARY KEY, name text NOT NULL UNIQUE);
 CREATE TABLE product_tag (
-  product_id integer REFERENCES product,
+  product_id integer REFERENCES product ON DELETE CASCADE,
   tag_id integer REFERENCES tag,
   PRIMARY KEY (product_id, tag_id)
 );

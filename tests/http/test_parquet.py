@@ -250,10 +250,10 @@ def test_an_imported_file_keeps_its_types(server, tmp_path, compression):
     database = server.create_database()
     done = server.run("import", database, file, "--yes", "--key", "code")
     assert done.returncode == 0, done.stderr
-    assert b"truncated to milliseconds" in done.stderr and b"stored as JSON" in done.stderr
+    assert b"stored as JSON" in done.stderr
     entity = server.annals("pull", database, "[*]", '[:item/code "007"]')
     assert [name for name, (_, edn) in columns.items() if f":item/{name} {edn}" not in entity] == [], entity
-    assert '/zip "01"' in entity
+    assert all(part in entity for part in ['/zip "01"', '05.678000001"', 'sizes-exact "[2,1]"']), entity
 
 
 def test_a_corrupt_file_is_rejected_with_its_cause(server, tmp_path):

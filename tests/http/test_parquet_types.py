@@ -47,7 +47,7 @@ def parquet(physical, value, logical=None, names=("v",)):
     [
         (parquet(BYTE_ARRAY, b"pay 100", logical=1), 0, "pay 100"),
         (parquet(BYTE_ARRAY, b"pay 100", logical=1).replace(b"pay 100", b"pay 900"), 12, "checksum"),
-        (parquet(INT96, struct.pack("<qi", 123456789, 2461043)), 0, "truncated to milliseconds"),
+        (parquet(INT96, struct.pack("<qi", 123456789, 2461043)), 0, "00:00:00.123456789Z"),
         (parquet(BYTE_ARRAY, b"{}", logical=12), 0, "stored as JSON"),
         (parquet(BYTE_ARRAY, b"x", logical=13), 0, "BSON"),
         (parquet(BYTE_ARRAY, b"x", logical=17), 0, "WKB"),
@@ -63,12 +63,23 @@ def test_a_value_is_exact_reported_or_rejected(server, tmp_path, content, code, 
     assert (done.returncode, expected in output) == (code, True), output
 
 
-def test_nulls_that_have_no_place_are_reported(server, tmp_path):
+def test_nulls_are_kept_in_lists_and_reported_as_empty_columns(server, tmp_path):
     duckdb.sql(
         f"COPY (SELECT NULL::VARCHAR AS a, [NULL, 5] AS b, {{'c': NULL::INT}} AS s) TO '{tmp_path}/item.parquet'"
     )
-    notes = server.run("import", server.create_database(), tmp_path / "item.parquet", "--dry-run").stderr
-    assert all(note in notes for note in [b'"a" has no values', b'"b" has nulls', b'"c" has no values']), notes
+    plan = server.annals("import", server.create_database(), tmp_path / "item.parquet", "--dry-run")
+    assert plan.count("the column has no values") == 2 and ':item/b-exact "[null,5]"' in plan, plan
+
+
+def test_a_later_file_replaces_values_and_only_its_local_times_get_the_zone(server, tmp_path):
+    file, database = tmp_path / "item.parquet", server.create_database()
+    times = "TIMESTAMP '2026-07-01 12:00' AS seen, TIMESTAMPTZ '2026-07-01 12:00Z' AS sent"
+    for values in ["'a' AS note, ['x'] AS tags", "NULL::VARCHAR AS note, ['y'] AS tags"]:
+        duckdb.sql(f"COPY (SELECT 1 AS id, {values}, {times}) TO '{file}'")
+        server.annals("import", database, file, "--key", "id", "--zone", "Europe/Berlin", "--yes")
+    entity = server.annals("pull", database, "[*]", "[:item/id 1]")
+    expected = ['tags ["y"]', 'seen #inst "2026-07-01T10:00', 'sent #inst "2026-07-01T12:00']
+    assert all(part in entity for part in expected) and "note" not in entity, entity
 
 
 def test_a_list_of_floats_becomes_a_vector(server, tmp_path):

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::json;
 use crate::record::{Datum, Record, plain_text};
 use crate::spelling::{
-    DayOrder, Decimal, array, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float,
-    normalized, trimmed, uuid,
+    DayOrder, Decimal, array, boolean, has_offset, instant, is_below_millis, is_kept_by_double,
+    is_kept_by_float, normalized, trimmed, uuid,
 };
 
 /// The number of slots that a tuple may have.
@@ -180,6 +181,36 @@ impl Lists {
     }
 }
 
+/// How the lists of a column differ from sets, whose values ascend.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Order {
+    /// Some list has more than one element, or a null.
+    pub has_several: bool,
+    /// Some list does not ascend strictly if its elements are strings.
+    pub differs_as_text: bool,
+    /// The same if they are numbers.
+    pub differs_as_numbers: bool,
+}
+
+impl Order {
+    const UNKNOWN: Order = Order { has_several: true, differs_as_text: true, differs_as_numbers: true };
+
+    fn take(&mut self, items: &[Option<Datum>]) {
+        if items.contains(&None) {
+            *self = Order::UNKNOWN;
+        }
+        let text = |item: &Option<Datum>| plain_text(item.as_ref()?);
+        let number = |item| text(item)?.parse::<f64>().ok();
+        for [one, next] in items.array_windows() {
+            self.has_several = true;
+            self.differs_as_text =
+                self.differs_as_text || text(one).zip(text(next)).is_none_or(|(a, b)| a >= b);
+            self.differs_as_numbers =
+                self.differs_as_numbers || !number(one).zip(number(next)).is_some_and(|(a, b)| a < b);
+        }
+    }
+}
+
 /// A summary of the values in one column.
 #[derive(Clone, Debug, Default)]
 pub struct Column {
@@ -213,6 +244,10 @@ pub struct Column {
     pub inner: Columns,
     /// its JSON lists
     pub(crate) lists: Lists,
+    /// the order of its lists in any notation
+    pub(crate) order: Order,
+    /// some date has no offset
+    pub(crate) has_local_times: bool,
     /// the first value that is not an object
     pub(crate) first_plain: Option<Seen>,
     /// the first date that is finer than a millisecond
@@ -258,6 +293,7 @@ impl Column {
         if let Datum::Many(items) = datum {
             self.many = true;
             self.lists.take(items);
+            self.order.take(items);
             return items.iter().flatten().for_each(|item| self.take(at, item));
         }
         self.values += 1;
@@ -286,7 +322,7 @@ impl Column {
                 self.records += 1;
                 self.inner.take(at, record);
             }
-            Datum::Many(_) => {}
+            Datum::Null | Datum::Many(_) => {}
         }
     }
 
@@ -297,6 +333,9 @@ impl Column {
     fn cell(&mut self, at: usize, text: &str) {
         self.letters += usize::from(matches!(text, "t" | "f"));
         self.arrays += usize::from(array::elements(text).is_some());
+        if let Some(Datum::Many(items)) = text.starts_with('[').then(|| json::value(text)).flatten() {
+            self.order.take(&items);
+        }
         self.text(at, text);
     }
 
@@ -327,7 +366,11 @@ impl Column {
         let day_first = instant(text, DayOrder::DayFirst);
         let dates = [day_first, if has_year_first { day_first } else { instant(text, DayOrder::MonthFirst) }];
         self.dates.count(&dates, at, text);
-        if self.below_millis.is_none() && dates.iter().any(Option::is_some) && is_below_millis(text) {
+        if dates.iter().all(Option::is_none) {
+            return;
+        }
+        self.has_local_times = self.has_local_times || !has_offset(text);
+        if self.below_millis.is_none() && is_below_millis(text) {
             self.below_millis = Some(Seen { at, text: text.to_owned() });
         }
     }
@@ -352,7 +395,12 @@ impl Columns {
             let place = if is_next { next } else { self.place(name) };
             next = place + 1;
             let column = &mut self.list[place].1;
-            column.many |= column.last == self.records;
+            if *datum == Datum::Null {
+                continue;
+            }
+            if column.last == self.records {
+                (column.many, column.order) = (true, Order::UNKNOWN);
+            }
             column.last = self.records;
             column.take(at, datum);
         }

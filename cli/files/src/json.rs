@@ -37,6 +37,11 @@ pub fn value(text: &str) -> Option<Datum> {
     scan(text, datum).ok().flatten()
 }
 
+/// The same, if it is an array.
+pub fn list(text: &str) -> Option<Datum> {
+    text.trim_start().starts_with('[').then(|| value(text)).flatten()
+}
+
 /// The reason and the offset of the first syntax error. What only the conversion of a record rejects does not count.
 pub fn syntax_error(text: &str) -> Option<(String, usize)> {
     scan(text, Scanner::skip).err()
@@ -131,14 +136,17 @@ fn object(scanner: &mut Scanner<'_>, mut open: Open) -> Result<Option<Datum>, Er
     let mut record = Record::new();
     while scanner.has_next(&mut open)? {
         let key = scanner.key()?;
-        record.extend(datum(scanner)?.map(|value| (Arc::from(key), value)));
+        record.push((Arc::from(key), datum(scanner)?.unwrap_or(Datum::Null)));
     }
     let mut keys: Vec<&str> = record.iter().map(|(key, _)| &**key).collect();
     keys.sort_unstable();
     if let Some(pair) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(malformed(format!("the key {} appears twice in one object", excerpt(pair[0]))));
     }
-    let is_empty = |datum: &Datum| matches!(datum, Datum::Many(items) if items.iter().all(Option::is_none));
+    let is_empty = |datum: &Datum| match datum {
+        Datum::Many(items) => items.iter().all(Option::is_none),
+        other => *other == Datum::Null,
+    };
     Ok((!record.iter().all(|(_, datum)| is_empty(datum))).then_some(Datum::Record(record)))
 }
 
@@ -168,7 +176,8 @@ fn copy(scanner: &mut Scanner<'_>, keys: &mut Vec<String>, change: Change<'_>) -
 
 /// The character at `offset`, or after it for a line break, or else the last one.
 fn place(piece: &str, offset: usize) -> Span {
-    let mut start = (offset + usize::from(piece.as_bytes().get(offset) == Some(&b'\n'))).min(piece.len() - 1);
+    let mut start = (offset + usize::from(matches!(piece.as_bytes().get(offset), Some(b'\n' | b'\r'))))
+        .min(piece.len() - 1);
     while !piece.is_char_boundary(start) {
         start -= 1;
     }
@@ -185,7 +194,7 @@ mod tests {
         let found = record("{\"a\": [1, null, \"x\"], \"b\": null, \"c\": {\"d\": 1.5}}").unwrap().unwrap();
         let inner = Datum::Record(vec![("d".into(), Datum::Double(1.5))]);
         let many = Datum::Many(vec![Some(Datum::Long(1)), None, Some(Datum::Text("x".into()))]);
-        assert_eq!(found, [("a".into(), many), ("c".into(), inner)]);
+        assert_eq!(found, [("a".into(), many), ("b".into(), Datum::Null), ("c".into(), inner)]);
         assert_eq!(record("  ").unwrap(), None);
     }
 

@@ -9,6 +9,7 @@ mod columns;
 mod composite;
 pub(crate) mod converter;
 mod entities;
+mod exact;
 mod fields;
 mod keys;
 mod links;
@@ -30,7 +31,7 @@ pub use crate::record::{ALIAS, ID, NAME_TAG};
 use crate::record::{Record, is_alias, is_declaration};
 use crate::schema::{Attribute, Schema, Unique};
 use crate::source::Source;
-use crate::spelling::{DayOrder, Decimal};
+use crate::spelling::{DayOrder, Decimal, Zone};
 use composite::Composite;
 use fields::Fields;
 pub use fields::{Choices, Described};
@@ -55,6 +56,10 @@ pub struct Plan {
     pub decimal: Option<Decimal>,
     /// the date order, under the same conditions
     pub dates: Option<DayOrder>,
+    /// the columns that have times without an offset
+    pub local_times: Vec<String>,
+    /// their zone
+    pub zone: Zone,
     /// true if columns write numbers in different ways
     pub mixed_numbers: bool,
     /// true if columns write dates in different orders
@@ -97,6 +102,8 @@ impl Plan {
             adopted: None,
             decimal: None,
             dates: None,
+            local_times: Vec::new(),
+            zone: choices.zone,
             mixed_numbers: false,
             mixed_dates: false,
             fields: Fields::default(),
@@ -115,7 +122,8 @@ impl Plan {
         plan.composite = builder.composite(&plan.fields)?;
         plan.compare_spellings(&found, choices);
         plan.declared.extend(builder.declared);
-        (plan.schema, plan.columns) = (builder.schema, builder.described);
+        (plan.schema, plan.columns, plan.local_times) =
+            (builder.schema, builder.described, builder.local_times);
         plan.find_own_keys(source);
         Ok(plan)
     }
@@ -254,6 +262,7 @@ impl Plan {
         let mut text = String::new();
         fingerprint(&self.fields, &mut text);
         text.extend(self.composite_key().map(Keyword::as_str));
+        text.extend((!self.zone.is_utc() && !self.local_times.is_empty()).then(|| self.zone.to_string()));
         text
     }
 }
@@ -280,6 +289,8 @@ pub fn default_namespace(name: &str) -> String {
 fn fingerprint(fields: &Fields, text: &mut String) {
     let mut sorted: Vec<_> =
         fields.iter().filter_map(|(name, field)| Some((name, field.as_ref()?))).collect();
+    // An empty column must not make a file count as new once another file has declared its attribute.
+    sorted.retain(|(_, field)| !field.is_empty);
     sorted.sort_by_key(|(name, _)| Arc::clone(name));
     for (name, field) in sorted {
         let Attribute { ident, value_type, many, .. } = &field.attribute;
@@ -289,6 +300,7 @@ fn fingerprint(fields: &Fields, text: &mut String) {
             [spelling.decimal == Decimal::Comma, spelling.dates == DayOrder::MonthFirst, *many].map(u8::from);
         text.push_str(&format!("{name:?} {ident} {value_type} {marks:?} ("));
         text.extend(field.target.as_ref().map(|target| target.ident.as_str()));
+        text.extend(field.exact.as_ref().map(Keyword::as_str));
         fingerprint(&field.inner, text);
         text.push(')');
     }

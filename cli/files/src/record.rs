@@ -12,6 +12,8 @@ pub const ALIAS: &str = "annals/alias";
 /// A value whose type has not been determined yet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Datum {
+    /// null or an empty cell, which removes a value
+    Null,
     /// a table cell, whose type depends on its column
     Cell(String),
     /// a value that the file marks as a string
@@ -38,16 +40,16 @@ pub fn plain_text(datum: &Datum) -> Option<String> {
         Datum::Long(long) => Some(long.to_string()),
         Datum::Double(double) => Some(double.to_string()),
         Datum::Bool(truth) => Some(truth.to_string()),
-        Datum::Many(_) | Datum::Record(_) => None,
+        Datum::Null | Datum::Many(_) | Datum::Record(_) => None,
     }
 }
 
 /// True for a record that describes an attribute.
 pub fn is_declaration(record: &Record) -> bool {
-    record.iter().any(|(name, _)| matches!(&**name, "db/valueType" | ":db/valueType"))
+    record.iter().any(|(name, it)| matches!(&**name, "db/valueType" | ":db/valueType") && *it != Datum::Null)
 }
 
 /// True for a record that states a former name.
 pub fn is_alias(record: &Record) -> bool {
-    record.iter().any(|(name, _)| &**name == ALIAS)
+    record.iter().any(|(name, it)| &**name == ALIAS && *it != Datum::Null)
 }

@@ -11,7 +11,8 @@ use bigdecimal::{BigDecimal, ToPrimitive};
 
 use crate::json;
 use crate::record::{Datum, ID, NAME_TAG, plain_text};
-use crate::spelling::{DayOrder, Decimal, expected_instant, normalized, trimmed, uuid, yes_or_no};
+use crate::spelling::{DayOrder, Decimal, Zone, expected_instant, has_offset, is_rounded};
+use crate::spelling::{is_kept_by_double, is_kept_by_float, normalized, trimmed, uuid, yes_or_no};
 
 /// Maximum digits of a number in a file. Parsing takes quadratic time, and a bigint has at most 2,467 digits.
 const MAX_DIGITS: usize = 3_000;
@@ -100,7 +101,14 @@ impl Type {
             }
             Type::Symbol => Some(text).filter(|text| is_symbol(text)).map(Edn::symbol),
             Type::Boolean => yes_or_no(text).map(Edn::bool),
-            Type::Instant => expected_instant(text, spelling.dates).map(Edn::instant),
+            Type::Instant => {
+                let (millis, zone) = (expected_instant(text, spelling.dates)?, spelling.zone);
+                Some(Edn::instant(if zone.is_utc() || has_offset(text) {
+                    millis
+                } else {
+                    zone.instant(millis)
+                }))
+            }
             Type::Uuid => uuid(text).map(Edn::uuid),
             Type::Uri => Some(Edn::tagged("uri", Edn::string(text))),
             Type::Bytes => Some(Edn::tagged("bytes", Edn::string(text))),
@@ -115,6 +123,38 @@ impl Type {
                 self.read_number(&digits)
             }
         }
+    }
+
+    /// Whether converting `datum` to this type loses a digit of a number.
+    #[must_use]
+    pub fn rounds(&self, datum: &Datum, spelling: Spelling) -> bool {
+        let number = match (self, datum) {
+            (Type::Double | Type::Float | Type::Tuple(_), Datum::Cell(text) | Datum::Text(text))
+                if let Some(list) = json::list(text) =>
+            {
+                return self.rounds(&list, spelling);
+            }
+            (Type::Double | Type::Float | Type::Tuple(_), Datum::Many(items)) => {
+                let of_item = |at: usize, item: &Datum| match self {
+                    Type::Tuple(slots) if !matches!(item, Datum::Many(_)) => {
+                        slots.get(at).or(slots.first()).unwrap_or(&Type::Any)
+                    }
+                    _ => self,
+                };
+                let mut items = items.iter().enumerate().filter_map(|(at, item)| Some((at, item.as_ref()?)));
+                return items.any(|(at, item)| of_item(at, item).rounds(item, spelling));
+            }
+            (Type::Double | Type::Float, Datum::Cell(text) | Datum::Text(text)) => {
+                normalized(trimmed(text), spelling.decimal)
+            }
+            (Type::Double | Type::Float, Datum::Long(long)) => Some(long.to_string().into()),
+            (Type::Float, Datum::Double(double)) => Some(format!("{double:e}").into()),
+            _ => None,
+        };
+        number.is_some_and(|it| match self {
+            Type::Float => !is_kept_by_float(&it) && it.parse::<f32>().is_ok_and(|x| is_rounded(&it, x)),
+            _ => !is_kept_by_double(&it) && it.parse::<f64>().is_ok_and(|x| is_rounded(&it, x)),
+        })
     }
 
     fn read_number(&self, digits: &str) -> Option<Edn> {
@@ -227,6 +267,8 @@ pub struct Spelling {
     pub decimal: Decimal,
     /// dates
     pub dates: DayOrder,
+    /// times without an offset
+    pub zone: Zone,
 }
 
 /// The value of `:db/unique`.
@@ -414,6 +456,11 @@ impl Schema {
             let slots: Vec<Keyword> = members.iter().map(find).collect::<Option<_>>()?;
             (is_identity && slots.len() == idents.len()).then(|| (composite.clone(), slots))
         })
+    }
+
+    /// Whether an attribute is a member of a composite.
+    pub(crate) fn is_member(&self, ident: &Keyword) -> bool {
+        self.members.values().any(|members| members.contains(ident))
     }
 
     /// The name of the column that an attribute was declared for, if it is recorded.

@@ -217,8 +217,8 @@ impl Source {
     pub fn place(&self, at: usize, offset: usize) -> (usize, usize) {
         let start = self.pieces.get(at).start;
         let before = self.text.get(..start + offset).unwrap_or(&self.text[..start]);
-        let line_start = before.rfind('\n').map_or(0, |end| end + 1);
-        (1 + before.matches('\n').count(), 1 + before[line_start..].chars().count())
+        let line_start = before.rfind(['\n', '\r']).map_or(0, |end| end + 1);
+        (Lines { text: &self.text, rows: None }.at(before.len()), 1 + before[line_start..].chars().count())
     }
 
     /// Whether the text contains `part`.
@@ -265,7 +265,7 @@ impl Source {
     /// The same, without the columns of a table that `is_omitted` selects.
     pub(crate) fn records_without(&self, is_omitted: impl Fn(&str) -> bool) -> Records<'_> {
         let names = self.columns().map(|name| (!is_omitted(name)).then(|| name.into())).collect();
-        Records { source: self, names, cells: Vec::new() }
+        Records { source: self, names, cells: Vec::new(), keeps_empty_cells: false }
     }
 
     /// The records that can be parsed, with their indexes. The others are rejected when they are converted.
@@ -281,9 +281,15 @@ pub struct Records<'a> {
     /// Its own copies of the column names, whose reference counts no other thread contends for.
     names: Vec<Option<Arc<str>>>,
     cells: Vec<Cell<'a>>,
+    keeps_empty_cells: bool,
 }
 
 impl Records<'_> {
+    /// Reads the empty cells of a table as [`Datum::Null`], instead of omitting them.
+    pub fn keep_empty_cells(&mut self) {
+        self.keeps_empty_cells = true;
+    }
+
     /// Parses record `at`; `None` if it is empty.
     ///
     /// # Errors
@@ -291,7 +297,9 @@ impl Records<'_> {
     pub fn read(&mut self, at: usize) -> Result<Option<Record>, Error> {
         let piece = self.source.piece(at);
         match &self.source.table {
-            Some(table) => table.record(piece, &self.names, &mut self.cells, &self.source.nulls).map(Some),
+            Some(table) => table
+                .record(piece, &self.names, &mut self.cells, &self.source.nulls, self.keeps_empty_cells)
+                .map(Some),
             None => json::record(piece),
         }
     }
@@ -353,7 +361,7 @@ fn remove_fence(text: &mut Text) {
     const FENCE: &str = "```";
     let end = text.trim_end();
     let is_fenced = end.starts_with(FENCE) && end.ends_with(FENCE);
-    if is_fenced && let Some(first) = end.find('\n') {
+    if is_fenced && let Some(first) = end.find(['\n', '\r']) {
         text.narrow(first..end.len() - FENCE.len());
     }
 }
@@ -391,7 +399,7 @@ fn format_of(name: &Path, text: &str) -> Format {
 fn format_of_text(text: &str) -> Format {
     let mut rest = text.trim_start();
     while let Some(comment) = rest.strip_prefix(';') {
-        rest = comment.split_once('\n').map_or("", |(_, rest)| rest).trim_start();
+        rest = comment.split_once(['\n', '\r']).map_or("", |(_, rest)| rest).trim_start();
     }
     let inner = rest.strip_prefix('[').map_or(rest, str::trim_start);
     match inner.strip_prefix('{').map(str::trim_start) {

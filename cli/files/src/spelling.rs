@@ -6,11 +6,14 @@
 pub mod array;
 mod date;
 mod number;
+mod zone;
 
-pub use date::{DayOrder, instant};
-pub(crate) use date::{expected_instant, is_below_millis};
+pub use date::{DayOrder, has_offset, instant, is_below_millis};
+pub(crate) use date::{below_millis, expected_instant};
+pub use number::is_rounded;
 pub use number::{Decimal, number};
 pub(crate) use number::{is_kept_by_double, is_kept_by_float, normalized};
+pub use zone::Zone;
 
 /// True and false as localized spreadsheets save them, in upper case.
 const TRUTH: [(&str, &str); 18] = [

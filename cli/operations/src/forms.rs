@@ -196,7 +196,7 @@ fn ignorable_prefix(text: &str) -> usize {
         let rest = text[length..].trim_ascii_start();
         let ignorable = match rest.strip_prefix("#_").and_then(|discarded| Forms::new(discarded).next()) {
             Some(Ok(form)) => Some("#_".len() + form.span.end as usize).filter(|end| *end < rest.len()),
-            _ => rest.starts_with(';').then(|| rest.find('\n')).flatten(),
+            _ => rest.starts_with(';').then(|| rest.find(['\n', '\r'])).flatten(),
         };
         let start = text.len() - rest.len();
         match ignorable {

@@ -11,9 +11,9 @@
 //! | Layer | Modules |
 //! |---|---|
 //! | Bytes | [`input`] reads them, [`location`] tells files from databases, and [`unpack`] converts gzip and Parquet, in [`parallel`] |
-//! | Records | Their [`effect`], their batches ([`plan`], [`schema_records`]), the [`stages`] for local names, and [`vectors`] |
+//! | Records | Their [`effect`], their batches ([`plan`], [`schema_records`]), the [`stages`] for local names, their [`replacement`] of values, [`digits`] and [`vectors`] |
 //! | The file | [`mod@file`] converts records to transaction data, on a separate thread ([`prepare`]); [`columns`] and [`describe`] show the mapping |
-//! | Checks | [`survey`] compares the records with the database, so that they neither refer to missing entities nor change those of another table ([`namespace`]) |
+//! | Checks | [`survey`] compares the records with the database, so that they neither refer to missing entities nor change those of another table ([`namespace`]); [`conflicts`] compares them with each other |
 //! | Earlier runs | One counts only as far as its entities are present ([`presence`], [`earlier`], [`loaded`]). [`runs`] repeats a file only without duplicates. After an [`undo`], ids need a [`revival`] |
 //! | Writing | [`send`] uses one transaction stream, and [`bulk`] loads a large import that only adds entities; [`path`] chooses. [`declarations`] and [`aliases`] come first. [`rejections`] go to a [`rejects_file`] |
 //! | Other sources | A [`sql`] database, and a file of [`dated`] transactions |
@@ -23,9 +23,11 @@ pub(crate) mod aliases;
 #[cfg_attr(not(feature = "stores"), path = "import/without_bulk.rs")]
 pub(crate) mod bulk;
 pub(crate) mod columns;
+pub(crate) mod conflicts;
 pub(crate) mod dated;
 pub(crate) mod declarations;
 pub(crate) mod describe;
+pub(crate) mod digits;
 pub(crate) mod earlier;
 pub(crate) mod effect;
 pub(crate) mod file;
@@ -42,6 +44,7 @@ pub(crate) mod prepare;
 pub(crate) mod presence;
 pub(crate) mod rejections;
 pub(crate) mod rejects_file;
+pub(crate) mod replacement;
 pub(crate) mod revival;
 pub(crate) mod runs;
 pub(crate) mod schema_records;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use annals_edn::{Keyword, is_name};
 use annals_files::plan::Link;
-use annals_files::spelling::{DayOrder, Decimal};
+use annals_files::spelling::{DayOrder, Decimal, Zone};
 use annals_files::{Choices, Format, Quotes, Reading, Type};
 use clap::{Args, ValueEnum};
 
@@ -82,9 +82,15 @@ pub struct ImportArguments {
     /// Send values of a SQL database that exceed the default limits, because the server's limits are higher
     #[arg(long)]
     pub large_values: bool,
-    /// Enforce the foreign keys of a SQL database, with their ON DELETE rules, as checked references
+    /// Enforce the constraints of a SQL database for later writes even if rows violate them, or have changed since their import
     #[arg(long)]
     pub foreign_keys: bool,
+    /// Do not enforce the foreign keys and NOT NULL constraints of a SQL database
+    #[arg(long, conflicts_with = "foreign_keys")]
+    pub no_constraints: bool,
+    /// Add to lists and nested objects, ignore nulls and empty cells, and let the last record with a key win [default: a record replaces the attributes that it names]
+    #[arg(long)]
+    pub merge: bool,
     /// The column or columns that identify an entity: a row with an existing value updates that entity
     #[arg(long, value_name = "COLUMN,…")]
     pub key: Option<String>,
@@ -106,6 +112,9 @@ pub struct ImportArguments {
     /// The order of day and month in dates [default: detected]
     #[arg(long, value_enum)]
     pub dates: Option<DateOrder>,
+    /// The time zone of dates and times without an offset, such as Europe/Berlin or +05:30 [default: UTC]
+    #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
+    pub zone: Option<Zone>,
     /// Treat cells with this text as empty; may be repeated
     #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
     pub nulls: Vec<String>,
@@ -181,6 +190,8 @@ impl ImportArguments {
                 DateOrder::DayFirst => DayOrder::DayFirst,
                 DateOrder::MonthFirst => DayOrder::MonthFirst,
             }),
+            zone: self.zone.unwrap_or_default(),
+            merges: self.merge,
             types: self.types.clone(),
         }
     }
@@ -193,8 +204,11 @@ impl ImportArguments {
 
     /// A specified option that does not apply to a SQL database.
     pub fn option_of_files(&self) -> Option<&'static str> {
-        let others = [self.key.as_ref().map(|_| "key"), self.again.then_some("again")].into_iter().flatten();
-        self.mapping_options().map(|(option, _)| option).chain(others).find(|option| *option != "type")
+        let others =
+            [self.key.as_ref().map(|_| "key"), self.again.then_some("again"), self.merge.then_some("merge")];
+        let mut options =
+            self.mapping_options().map(|(option, _)| option).chain(others.into_iter().flatten());
+        options.find(|option| !matches!(*option, "type" | "zone"))
     }
 
     /// A specified option that does not apply to a file of transactions.
@@ -216,6 +230,7 @@ impl ImportArguments {
             ("quotes", self.quotes.and_then(typed)),
             ("header", self.header.map(|line| line.to_string())),
             ("records", self.records.clone()),
+            ("zone", self.zone.filter(|zone| !zone.is_utc()).map(|zone| zone.to_string())),
             ("remove-guards", self.remove_guards.then(String::new)),
         ];
         let once = once.into_iter().filter_map(|(option, value)| Some((option, value?)));

@@ -7,7 +7,7 @@ use annals_edn::{Code, Edn, Error, Node};
 use rustc_hash::FxHasher;
 use tokio::runtime::Handle;
 
-use crate::catalog::{Catalog, Source};
+use crate::catalog::{Catalog, Omitted, Source};
 use crate::mapping::{self, Origin, Plan, TablePlan};
 use crate::options::Options;
 use crate::postgres::Postgres;
@@ -36,8 +36,12 @@ pub struct Import {
     source: Box<dyn Source>,
     name: String,
     selection: Vec<Selected>,
+    surveys: Vec<Survey>,
+    omitted: Vec<Omitted>,
+    options: Options,
     plan: Plan,
-    digest: blake3::Hash,
+    /// The digest of the rows alone.
+    rows: blake3::Hasher,
     spool: Option<Spool>,
 }
 
@@ -130,7 +134,19 @@ impl Import {
     /// A digest of the rows and their attributes. Imports with equal digests produce equal transactions.
     #[must_use]
     pub fn digest(&self) -> String {
-        self.digest.to_hex().to_string()
+        let mut digest = self.rows.clone();
+        for attribute in self.plan.tables.iter().flat_map(|table| &table.attributes) {
+            digest.update(format!("{} {}\0", attribute.ident, attribute.summary_of_values()).as_bytes());
+        }
+        if !self.options.zone.is_utc() && !self.plan.local_times.is_empty() {
+            digest.update(self.options.zone.to_string().as_bytes());
+        }
+        digest.finalize().to_hex().to_string()
+    }
+
+    /// Changes to the attributes that release 0.3.0 has given these rows, so that such an import can get its constraints.
+    pub fn use_earlier_attributes(&mut self) {
+        self.plan = mapping::plan(&self.selection, &self.surveys, &self.omitted, &self.options, false);
     }
 
     /// The number of rows in all selected tables.
@@ -202,12 +218,9 @@ pub fn survey(
     if !options.has_raised_limits {
         selection.iter().zip(&surveys).try_for_each(|(selected, survey)| check_size(selected, survey))?;
     }
-    let Recorder { mut digest, spool, .. } = recorder;
-    let plan = mapping::plan(&selection, &surveys, &omitted, options);
-    for attribute in plan.tables.iter().flat_map(|table| &table.attributes) {
-        digest.update(format!("{} {}\0", attribute.ident, attribute.summary_of_values()).as_bytes());
-    }
-    Ok(Import { source, name, selection, plan, digest: digest.finalize(), spool })
+    let Recorder { digest: rows, spool, .. } = recorder;
+    let plan = mapping::plan(&selection, &surveys, &omitted, options, true);
+    Ok(Import { source, name, selection, surveys, omitted, options: options.clone(), plan, rows, spool })
 }
 
 /// The rows that a survey has kept, which any thread can convert.

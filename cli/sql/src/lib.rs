@@ -34,5 +34,6 @@ pub use import::{Batch, Checksum, Import, Location};
 pub use import::{SpooledRows, add_checksums, survey};
 pub use mapping::differences::exceptions;
 pub use mapping::foreign_keys::{ReferenceRules, reference_rules};
+pub use mapping::required::required_rules;
 pub use mapping::{Attribute, Plan, TablePlan};
 pub use options::Options;

@@ -3,6 +3,7 @@
 pub(crate) mod differences;
 pub(crate) mod foreign_keys;
 mod key_checks;
+pub(crate) mod required;
 mod table;
 mod warnings;
 
@@ -11,7 +12,7 @@ use std::collections::HashSet;
 use annals_edn::{Edn, Keyword};
 use annals_files::{Type, Unique, slug};
 
-use crate::catalog::{IndexKind, Omitted, Table};
+use crate::catalog::{IndexKind, Omitted, OnDelete, Table};
 use crate::options::Options;
 use crate::selection::Selected;
 use crate::survey::Survey;
@@ -27,6 +28,12 @@ pub struct Plan {
     pub tables: Vec<TablePlan>,
     /// What is not carried over exactly, one sentence each.
     pub warnings: Vec<String>,
+    /// The constraints that rows of the source violate, one phrase each.
+    pub violations: Vec<String>,
+    /// The columns that have times without an offset.
+    pub local_times: Vec<String>,
+    /// Foreign keys and `NOT NULL` are enforced.
+    has_constraints: bool,
     differences: Differences,
     /// The predicates and specs that compare key columns with their references.
     key_checks: Vec<Edn>,
@@ -68,7 +75,7 @@ pub struct Attribute {
 #[derive(Debug, PartialEq)]
 pub(crate) enum Origin {
     Column(usize, Form),
-    /// The text of a column whose value cannot be part of a key; a SQL literal if true.
+    /// The text of a column whose value is not exact, or cannot be part of a key; a SQL literal if true.
     Exact(usize, bool),
     /// A link, and the label of its target.
     Link(usize, String),
@@ -190,13 +197,17 @@ fn reference_name(column: &str, target: &Table) -> String {
     }
 }
 
+/// Without `is_exact`, the plan is that of release 0.3.0: only keys keep their text, and every pair of foreign keys is a join
+/// table.
 pub(crate) fn plan(
     selection: &[Selected],
     surveys: &[Survey],
     omitted: &[Omitted],
     options: &Options,
+    is_exact: bool,
 ) -> Plan {
-    let (mut plan, mut names) = (Plan::default(), Names::default());
+    let has_constraints = !options.omits_constraints;
+    let (mut plan, mut names) = (Plan { has_constraints, ..Plan::default() }, Names::default());
     let namespaces: Vec<String> = selection.iter().map(|selected| names.namespace(&selected.table)).collect();
     let referenced: HashSet<usize> =
         selection.iter().flat_map(|it| &it.links).map(|link| link.target).collect();
@@ -204,20 +215,29 @@ pub(crate) fn plan(
     for (at, (selected, survey)) in selection.iter().zip(surveys).enumerate() {
         let (name, rows) = (selected.table.label(), survey.rows);
         let mut table = TablePlan { name, rows, attributes: Vec::new(), spec: None, owner: None };
-        if !referenced.contains(&at) && is_join_table(selected, survey) {
+        // The references of an entity are always deleted with it.
+        let keeps_rule = || {
+            !is_exact || !has_constraints || selected.links[owner_of(selected)].on_delete == OnDelete::Cascade
+        };
+        if !referenced.contains(&at) && is_join_table(selected, survey) && keeps_rule() {
             joins.push(at);
         } else {
             let (names, differences) = (&mut names, &mut plan.differences);
             let namespace = &namespaces[at];
-            Mapper { selection, selected, survey, namespace, names, differences, plan: &mut table }.map();
+            Mapper { selection, selected, survey, namespace, names, differences, plan: &mut table }
+                .map(is_exact);
         }
         warnings::of_table(selected, survey, &table, &mut plan.differences);
+        plan.violations.extend(required::violations(selection, selected, survey));
+        let local = selected.table.columns.iter().zip(&survey.columns).filter(|(_, it)| it.has_local_times());
+        plan.local_times.extend(local.map(|(column, _)| format!("{}.{}", table.name, column.name)));
         plan.tables.push(table);
     }
     // They come last, so that columns keep their names.
     for at in joins {
         let Selected { table, links, .. } = &selection[at];
-        let (owner, other) = if links[0].columns == [0] { (0, 1) } else { (1, 0) };
+        let owner = owner_of(&selection[at]);
+        let other = 1 - owner;
         let target = &selection[links[other].target].table;
         let (stem, whole) = (reference_name(&table.columns[1].name, target), word(&table.name, "table"));
         // Prisma calls the columns A and B.
@@ -228,13 +248,18 @@ pub(crate) fn plan(
         plan.tables[at].attributes.push(Attribute { is_many: true, doc: table.comment.clone(), ..attribute });
         plan.tables[at].owner = Some(owner);
     }
-    if options.checks_foreign_keys {
+    if has_constraints {
         foreign_keys::add_rules(selection, &mut plan);
         key_checks::add_checks(selection, surveys, &mut names, &mut plan);
     }
     warnings::of_database(selection, omitted, options, &mut plan.differences);
     plan.warnings = std::mem::take(&mut plan.differences.warnings);
     plan
+}
+
+/// The link of the first column of a join table, whose target gets the reference.
+fn owner_of(selected: &Selected) -> usize {
+    usize::from(selected.links[0].columns != [0])
 }
 
 /// Whether a table is exactly a set of pairs of rows.

@@ -1,6 +1,7 @@
 //! What the user selects.
 
 use annals_files::Type;
+use annals_files::spelling::Zone;
 
 /// What the user selects.
 #[derive(Clone, Debug, Default)]
@@ -14,8 +15,10 @@ pub struct Options {
     pub types: Vec<(String, Type)>,
     /// The server accepts larger values and transactions than by default.
     pub has_raised_limits: bool,
-    /// Foreign keys become checked references.
-    pub checks_foreign_keys: bool,
+    /// Foreign keys and `NOT NULL` are not enforced.
+    pub omits_constraints: bool,
+    /// The zone of times without an offset.
+    pub zone: Zone,
 }
 
 impl Options {

@@ -82,6 +82,7 @@ fn apply_to_columns(table: &mut Table, options: &Options) -> Result<(), Error> {
     table.columns.retain(|column| !options.excluded.contains(&format!("{label}.{}", column.name)));
     for column in &mut table.columns {
         let name = format!("{label}.{}", column.name);
+        column.forms.iter_mut().for_each(|form| form.zone = options.zone);
         let Some(chosen) = options.type_of(&name) else { continue };
         let scalar = Scalar::of(chosen).ok_or_else(|| {
             Error::new(Code::InvalidArgument, format!("--type {name}: a SQL column cannot become a {chosen}"))
@@ -90,7 +91,7 @@ fn apply_to_columns(table: &mut Table, options: &Options) -> Result<(), Error> {
         let is_array = column.forms[0].is_array && scalar != Scalar::Any;
         let counts = [Scalar::JulianDays, Scalar::Seconds, Scalar::Millis];
         let counts = counts.into_iter().filter(|_| scalar == Scalar::Instant);
-        let form = |scalar| Form { scalar, is_array, parses_text: true, is_chosen: true };
+        let form = |scalar| Form { scalar, is_array, parses_text: true, is_chosen: true, zone: options.zone };
         column.forms = [scalar].into_iter().chain(counts).map(form).collect();
     }
     Ok(())

@@ -319,7 +319,15 @@ fn forms(declared: &str) -> Vec<Form> {
     };
     let classes = [Scalar::Long, Scalar::Double, Scalar::Text, Scalar::Bytes, Scalar::Any];
     let scalars = [suggested].into_iter().chain(classes.into_iter().filter(|class| *class != suggested));
-    scalars.map(|scalar| Form { scalar, is_array: false, parses_text: false, is_chosen: false }).collect()
+    scalars
+        .map(|scalar| Form {
+            scalar,
+            is_array: false,
+            parses_text: false,
+            is_chosen: false,
+            zone: Default::default(),
+        })
+        .collect()
 }
 
 fn exact_order(column: &str) -> String {

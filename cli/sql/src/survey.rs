@@ -1,6 +1,9 @@
 //! The first pass over a table: the form of each column, what that loses, and which keys have no target.
 
 use annals_edn::{Code, Edn, Error};
+use annals_files::Type;
+use annals_files::spelling::array::elements;
+use annals_files::spelling::has_offset;
 
 use crate::catalog::{Column, IndexKind, Source, quoted};
 use crate::selection::Selected;
@@ -27,6 +30,8 @@ pub(crate) struct Survey {
     pub columns: Vec<Values>,
     /// For each link, the rows whose key has no target.
     pub orphans: Vec<u64>,
+    /// For each link, the first such key.
+    pub first_orphans: Vec<String>,
     /// For each link, whether a key is spelled differently than that of its target.
     pub has_respelled_keys: Vec<bool>,
     /// A column whose value makes a row exceed the default limits of a server.
@@ -45,6 +50,8 @@ pub(crate) struct Values {
     pub empty_arrays: u64,
     /// The whole numbers that are read as milliseconds, but would be a recent time as seconds.
     pub possible_seconds: u64,
+    /// Some text would be a time without an offset.
+    has_local_times: bool,
     /// The spelling of the first text, as long as a time or UUID may have several.
     spelling: Option<Vec<u8>>,
     has_spellings: bool,
@@ -58,6 +65,18 @@ impl Values {
     /// The number of values that the form does not preserve.
     pub fn inexact(&self) -> u64 {
         self.forms[0].1
+    }
+
+    /// Whether its values depend on the zone of the import.
+    pub fn has_local_times(&self) -> bool {
+        self.has_local_times && self.form().scalar.value_type() == Type::Instant
+    }
+
+    /// Whether its values lose digits, an order or repetitions that the user has not given up.
+    pub fn needs_exact_text(&self) -> bool {
+        let form = self.form();
+        let is_lossy = self.inexact() > 0 && (form.is_array || form.scalar == Scalar::Instant);
+        !form.is_chosen && (is_lossy || (form.is_array && self.empty_arrays > 0))
     }
 
     /// Whether distinct cells have distinct values that can be part of a key.
@@ -79,6 +98,7 @@ impl Values {
             nulls: 0,
             empty_arrays: 0,
             possible_seconds: 0,
+            has_local_times: false,
             spelling: None,
             has_spellings: false,
         }
@@ -87,6 +107,14 @@ impl Values {
     /// Returns false if no form is left.
     fn add(&mut self, cell: Cell<'_>) -> bool {
         let first = self.form();
+        if let (Cell::Text(text), false) = (cell, self.has_local_times)
+            && first.scalar.value_type() == Type::Instant
+        {
+            self.has_local_times = match first.is_array {
+                true => elements(text).into_iter().flatten().flatten().any(|element| is_local_time(&element)),
+                false => is_local_time(text),
+            };
+        }
         match cell {
             Cell::Null => self.nulls += 1,
             Cell::Text("{}") if first.is_array => self.empty_arrays += 1,
@@ -142,6 +170,11 @@ impl Values {
     }
 }
 
+/// Whether `text` is a date without an offset, and without the name `UTC` or `GMT`.
+fn is_local_time(text: &str) -> bool {
+    text.get(4..5) == Some("-") && text.ends_with(|c: char| c.is_ascii_digit()) && !has_offset(text)
+}
+
 impl Survey {
     /// Reads all rows of a table, adds them to `recorder`, and calls `counted` for each.
     ///
@@ -161,6 +194,7 @@ impl Survey {
             empty_rows: 0,
             columns,
             orphans,
+            first_orphans: vec![String::new(); links.len()],
             has_respelled_keys: vec![false; links.len()],
             oversized: None,
             keys_with_duplicates: Vec::new(),
@@ -205,6 +239,10 @@ impl Survey {
         }
         for (at, (link, target)) in links.iter().zip(targets).enumerate() {
             let is_orphan = *target == Cell::Null && link.columns.iter().all(|at| own[*at] != Cell::Null);
+            if is_orphan && self.orphans[at] == 0 {
+                let key = Vec::from_iter(link.columns.iter().map(|at| own[*at].text(false))).join(", ");
+                self.first_orphans[at] = key.escape_debug().take(SHOWN_CHARS).collect();
+            }
             self.orphans[at] += u64::from(is_orphan);
             self.has_respelled_keys[at] |= target.integer().is_some_and(i64::is_negative);
         }

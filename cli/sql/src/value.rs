@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use annals_edn::{Edn, Node};
 use annals_files::Type;
+use annals_files::spelling::Zone;
 use annals_files::spelling::array::elements;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -126,6 +127,8 @@ pub(crate) struct Form {
     pub parses_text: bool,
     /// The user has chosen the type, so distinct cells can have equal values.
     pub is_chosen: bool,
+    /// The zone of times without an offset.
+    pub zone: Zone,
 }
 
 /// A converted cell. That of an array is a vector of distinct values.
@@ -145,14 +148,14 @@ impl Form {
             (Scalar::Any, _) => {
                 return Some(Converted { value: Edn::string(cell.text(false)), is_exact: false });
             }
-            (Scalar::Instant, Cell::Text(text)) => return instant(text),
+            (Scalar::Instant, Cell::Text(text)) => return instant(text, self.zone),
             (Scalar::Uuid, Cell::Text(text)) => Edn::uuid(annals_edn::reader::parse_uuid(text)?),
             (Scalar::Boolean, Cell::Integer(1) | Cell::Text("t" | "true")) => Edn::bool(true),
             (Scalar::Boolean, Cell::Integer(0) | Cell::Text("f" | "false")) => Edn::bool(false),
             (Scalar::JulianDays | Scalar::Seconds | Scalar::Millis, Cell::Text(text))
                 if cell.real().is_none() =>
             {
-                return instant(text);
+                return instant(text, self.zone);
             }
             (Scalar::JulianDays, _) => {
                 let days = cell.real().filter(|days| JULIAN_DAYS.contains(days))?;
@@ -258,8 +261,9 @@ fn offset(zone: &str) -> Option<String> {
     }
 }
 
-/// Reads `2026-12-31`, optionally followed by a time and an offset. Without an offset, it is in UTC.
-fn instant(text: &str) -> Option<Converted> {
+/// Reads `2026-12-31`, optionally followed by a time and an offset. Without an offset, it is in `local`. A time
+/// that this zone skips is not exact, because it has the instant of another one.
+fn instant(text: &str, local: Zone) -> Option<Converted> {
     let (date, rest) = text.split_at_checked(DATE_BYTES).filter(|(date, _)| date.as_bytes()[7] == b'-')?;
     let (time, zone) = rest.split_at(rest.find(['+', '-', 'Z', 'U', 'G']).unwrap_or(rest.len()));
     let time = if rest.is_empty() { "00:00" } else { time.strip_prefix([' ', 'T'])?.trim_end() };
@@ -270,7 +274,13 @@ fn instant(text: &str) -> Option<Converted> {
     let millis = annals_edn::instant::parse(&[date, "T", time, &offset(zone)?].concat()).ok()?;
     let is_exact =
         time.split_once('.').is_none_or(|(_, fraction)| fraction.bytes().skip(3).all(|digit| digit == b'0'));
-    Some(Converted { value: Edn::instant(millis), is_exact })
+    Some(match zone.is_empty() {
+        true => Converted {
+            value: Edn::instant(local.instant(millis)),
+            is_exact: is_exact && !local.skips(millis),
+        },
+        false => Converted { value: Edn::instant(millis), is_exact },
+    })
 }
 
 #[cfg(test)]
@@ -278,8 +288,8 @@ mod tests {
     use super::*;
 
     fn convert(scalar: Scalar, is_array: bool, text: &str) -> Option<(String, bool)> {
-        let converted =
-            Form { scalar, is_array, parses_text: true, is_chosen: true }.convert(Cell::Text(text))?;
+        let converted = Form { scalar, is_array, parses_text: true, is_chosen: true, zone: Zone::default() }
+            .convert(Cell::Text(text))?;
         Some((converted.value.to_string(), converted.is_exact))
     }
 

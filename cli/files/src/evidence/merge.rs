@@ -30,6 +30,10 @@ impl Column {
         self.dates.append(later.dates);
         self.inner.append(later.inner);
         self.lists.append(&later.lists);
+        self.order.has_several |= later.order.has_several;
+        self.order.differs_as_text |= later.order.differs_as_text;
+        self.order.differs_as_numbers |= later.order.differs_as_numbers;
+        self.has_local_times |= later.has_local_times;
         self.first_plain = self.first_plain.take().or(later.first_plain);
         self.below_millis = self.below_millis.take().or(later.below_millis);
         self.addresses += later.addresses;

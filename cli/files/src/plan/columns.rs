@@ -8,12 +8,13 @@ use annals_edn::{Code, Edn, Error, Keyword};
 use super::attributes::{self, Assigned};
 use super::composite::Composite;
 use super::fields::{Choices, Described, Field, Fields};
-use super::keys;
 use super::links::Link;
 use super::types::{Found, Typing, Usual, type_flag};
+use super::{exact, keys};
 use crate::evidence::{Column, Columns};
 use crate::names::{Header, is_called};
 use crate::record::{ALIAS, ID};
+use crate::schema::Spelling;
 use crate::{Attribute, Schema, Source, Type, Unique};
 
 /// A plan under construction.
@@ -30,6 +31,8 @@ pub struct PlanBuilder<'a> {
     path: Vec<String>,
     pub described: Vec<Described>,
     pub declared: Vec<Edn>,
+    /// The columns that have times without an offset.
+    pub local_times: Vec<String>,
     pub schema: Schema,
 }
 
@@ -52,6 +55,7 @@ impl<'a> PlanBuilder<'a> {
             path,
             described,
             declared,
+            local_times: Vec::new(),
             schema,
         }
     }
@@ -109,12 +113,16 @@ impl<'a> PlanBuilder<'a> {
             *link = assigned.get(&***name).and_then(|assigned| self.link(columns, name, &assigned.ident));
         }
         ordered.sort_by_key(|(_, _, link)| link.is_some());
+        let taken = HashSet::from_iter(assigned.values().map(|assigned| &assigned.ident));
         for (name, column, link) in ordered {
             let field = match assigned.get(&**name) {
                 Some(assigned) if assigned.ident.as_str() == ID => Some(Field::of(Attribute::id())),
                 Some(assigned) => {
                     self.path.push(name.to_string());
-                    let field = self.field(name, column, assigned, self.chosen(columns, name), link)?;
+                    let mut field = self.field(name, column, assigned, self.chosen(columns, name), link)?;
+                    if let Some(field) = &mut field {
+                        field.exact = self.exact(name, column, field, &taken)?;
+                    }
                     self.path.pop();
                     field
                 }
@@ -137,13 +145,17 @@ impl<'a> PlanBuilder<'a> {
         if known.as_ref().is_some_and(|known| known.composite) {
             return Ok(self.skip(name, known, "skipped: a composite is derived from other attributes"));
         }
-        if column.values == 0 && header.value_type.is_none() && !(known.is_some() && column.many) {
+        // The type of a Parquet column without values is arbitrary.
+        let is_declared = header.value_type.is_some() && (column.many || self.source.header().is_some());
+        let is_empty = column.values == 0 && !is_declared && !(known.is_some() && column.many);
+        if is_empty && known.is_none() {
             return Ok(self.skip(name, None, "skipped: the column has no values"));
         }
         let is_key = self.path.len() == 1 && self.keys.iter().any(|key| key == name);
         let is_identity = is_key && self.keys.len() == 1;
-        let typing = self.typing(name, column, &header, &assigned.ident);
-        let is_exported = typing.is_exported;
+        let (is_exported, is_chosen) = (self.is_exported(&header, &assigned.ident), chosen.is_some());
+        let PlanBuilder { source, choices, usual, .. } = *self;
+        let typing = Typing { source, choices, usual, name, column, is_exported, is_chosen };
         // A type in the column name does not say that distinct times may become one key.
         let is_truncated = chosen.is_none() && column.below_millis.is_some();
         let stated = chosen.or_else(|| header.value_type.clone());
@@ -168,7 +180,9 @@ impl<'a> PlanBuilder<'a> {
         if is_identity && attribute.unique != Some(Unique::Identity) {
             return Err(not_an_identity(&attribute.ident));
         }
-        let list_note = list_note(&header, column, &attribute, known.is_none()).filter(|_| !is_exported);
+        let is_set = is_chosen || self.choices.merges;
+        let list_note =
+            list_note(&header, column, &attribute, known.is_none(), is_set).filter(|_| !is_exported);
         let note = found.note.into_iter().chain(list_note).reduce(|one, other| format!("{one}; {other}"));
         if known.is_none() {
             self.declared.push(attribute.declaration_for(assigned.records_column.then_some(name)));
@@ -180,7 +194,8 @@ impl<'a> PlanBuilder<'a> {
             self.described.push(Described { column, attribute, is_new: known.is_none(), note });
         }
         let inner = self.fields(&column.inner, &inner_namespace(&attribute.ident))?;
-        let field = Field { attribute, spelling: found.spelling, inner, target };
+        let spelling = Spelling { zone: self.choices.zone, ..found.spelling };
+        let field = Field { attribute, spelling, inner, target, exact: None, may_round: is_chosen, is_empty };
         if (is_key || field.attribute.unique == Some(Unique::Identity))
             && may_merge_keys(&field.attribute, column)
             && (is_truncated || stated.as_ref() != Some(&field.attribute.value_type))
@@ -191,21 +206,67 @@ impl<'a> PlanBuilder<'a> {
         Ok(Some(field))
     }
 
-    fn typing<'t>(
-        &self,
-        name: &'t str,
-        column: &'t Column,
-        header: &Header<'_>,
-        ident: &Keyword,
-    ) -> Typing<'t>
-    where
-        'a: 't,
-    {
+    /// The attribute that keeps the values of `field` as they are written, if it exists or they need one. It is not one of
+    /// those that columns of the file have `taken`. Also notes a column with local times.
+    fn exact(
+        &mut self,
+        name: &str,
+        column: &Column,
+        field: &Field,
+        taken: &HashSet<&Keyword>,
+    ) -> Result<Option<Keyword>, Error> {
+        let header = Header::read(name);
+        if column.has_local_times
+            && exact::has_instants(&field.target.as_ref().unwrap_or(&field.attribute).value_type)
+        {
+            self.local_times.push(header.name.to_owned());
+        }
+        let is_set = self.choices.merges || self.is_exported(&header, &field.attribute.ident);
+        let loses_order = !is_set && exact::loses_order(field, column);
+        let is_needed = !field.may_round && (loses_order || exact::loses_digits(field, column));
+        let Some(attribute) = exact::attribute_of(&field.attribute) else { return Ok(None) };
+        let (ident, known) = (attribute.ident.clone(), self.schema.get(attribute.ident.as_str()));
+        let accept = type_flag(header.name, &field.attribute.value_type.to_string());
+        let note = match known {
+            _ if taken.contains(&ident) || ident.namespace().is_some_and(is_built_in) => return Ok(None),
+            None if is_needed => {
+                let lost = if loses_order { "the order and the repeated values" } else { "all digits" };
+                format!("keeps {lost}; {accept} omits it")
+            }
+            Some(known) if *known == attribute && !self.schema.is_member(&ident) => {
+                "keeps the values as written".into()
+            }
+            Some(_) if is_needed => {
+                let message = format!(
+                    "{} cannot hold the column {name:?} exactly, and {ident} has another use",
+                    field.attribute.ident
+                );
+                return Err(
+                    Error::new(Code::InvalidArgument, message).hint(format!("{accept} accepts the loss"))
+                );
+            }
+            _ => return Ok(None),
+        };
+        let is_new = known.is_none();
+        if is_new {
+            self.declared.push(attribute.declaration());
+            self.schema.insert(attribute.clone());
+        }
+        self.described.push(Described {
+            column: name.to_owned(),
+            attribute: Some(attribute),
+            is_new,
+            note: Some(note),
+        });
+        Ok(Some(ident))
+    }
+
+    /// Whether the file declares the attribute `ident` as an export does.
+    fn is_exported(&self, header: &Header<'_>, ident: &Keyword) -> bool {
         let is_exported_table = header.is_attribute()
             && header.value_type.is_some()
             && matches!(self.source.separator(), Some(',' | '\t'));
-        let is_exported = is_exported_table || self.in_file.contains(ident);
-        Typing { source: self.source, choices: self.choices, usual: self.usual, name, column, is_exported }
+        is_exported_table || self.in_file.contains(ident)
     }
 
     /// The type that `--type` gives the column `name`. A flag that spells out another column does not apply.
@@ -259,20 +320,31 @@ fn is_many(header: &Header<'_>, column: &Column, value_type: &Type) -> bool {
     }
 }
 
-/// What the lists of a column lose in `attribute`, and how to keep those that look like vectors.
-fn list_note(header: &Header<'_>, column: &Column, attribute: &Attribute, is_new: bool) -> Option<String> {
-    const SETS: &str = "lists are stored as sets: order and repeated values are not kept";
+/// What the lists of a column lose in `attribute`, and how to keep those that look like vectors. With `is_set`, the user
+/// accepts that they have no order.
+fn list_note(
+    header: &Header<'_>,
+    column: &Column,
+    attribute: &Attribute,
+    is_new: bool,
+    is_set: bool,
+) -> Option<String> {
     match attribute.value_type {
         Type::Bytes if column.has_number_lists() => {
             Some("lists of numbers are stored as vectors of 32-bit floats".to_owned())
         }
         Type::Tuple(_) => None,
         _ if !attribute.many || column.lists.longest < 2 => None,
-        _ if is_new && column.has_number_lists() && column.lists.are_long_and_uniform() => {
-            Some(format!("{SETS}; {} stores each list as a vector", type_flag(header.name, "bytes")))
-        }
-        _ => Some(SETS.to_owned()),
+        _ if is_new && column.has_number_lists() && column.lists.are_long_and_uniform() => Some(format!(
+            "lists are stored as sets; {} stores each list as a vector",
+            type_flag(header.name, "bytes")
+        )),
+        _ => is_set.then(|| "lists are stored as sets: order and repeated values are not kept".to_owned()),
     }
+}
+
+fn is_built_in(namespace: &str) -> bool {
+    namespace.split('.').next() == Some("db")
 }
 
 /// The columns that `--key` names, separated by commas unless one column has that name.

@@ -63,9 +63,10 @@ fn copied(fields: &Fields) -> Fields {
     let attribute = |it: &Attribute| Attribute { ident: Keyword::new(it.ident.as_str()), ..it.clone() };
     let field = |it: &Field| Field {
         attribute: attribute(&it.attribute),
-        spelling: it.spelling,
         inner: copied(&it.inner),
         target: it.target.as_ref().map(attribute),
+        exact: it.exact.as_ref().map(|exact| Keyword::new(exact.as_str())),
+        ..*it
     };
     fields.iter().map(|(name, it)| (Arc::clone(name), it.as_ref().map(field))).collect()
 }

@@ -8,7 +8,9 @@ use annals_edn::{Code, Edn, Error, Keyword, is_name};
 use super::Plan;
 use super::fields::{Field, Fields};
 use super::links::LINK_HINT;
-use super::vectors;
+use super::types::type_flag;
+use super::{exact, vectors};
+use crate::names::Header;
 use crate::record::{Datum, ID, NAME_TAG, Record, is_alias, is_declaration, plain_text};
 use crate::schema::{Attribute, Type, Unique};
 use crate::{Source, json};
@@ -33,18 +35,31 @@ impl Plan {
         }))
     }
 
+    /// An attribute is nil if the record names it, but has no value for it.
     pub(super) fn map(&self, fields: &Fields, record: &Record) -> Result<Edn, Error> {
-        let mut entries: Vec<(Edn, Edn)> = Vec::with_capacity(record.len());
+        let (mut entries, mut removed) = (Vec::<(Edn, Edn)>::with_capacity(record.len()), Vec::new());
+        let has =
+            |entries: &[(Edn, Edn)], ident| entries.iter().any(|(key, _)| key.as_keyword() == Some(ident));
         for (name, datum) in record {
             let field = match fields.get(name) {
                 Some(None) => continue,
-                Some(Some(field)) => Cow::Borrowed(field),
+                Some(Some(field)) => {
+                    if let Some(ident) = field.exact.as_ref().filter(|ident| !has(&entries, ident)) {
+                        entries
+                            .push((Edn::keyword(ident.shared().clone()), exact::text(field, name, record)));
+                    }
+                    if is_absent(&field.attribute, datum) {
+                        removed.push(&field.attribute.ident);
+                        continue;
+                    }
+                    Cow::Borrowed(field)
+                }
+                None if *datum == Datum::Null => continue,
                 None => Cow::Owned(self.field_called(name)?),
             };
             let ident = &field.attribute.ident;
-            if field.attribute.value_type == Type::Bytes && !field.attribute.many && vectors::is_empty(datum)
-            {
-                continue;
+            if !field.may_round && field.attribute.value_type.rounds(datum, field.spelling) {
+                return Err(rounded(&field.attribute, name, datum));
             }
             if !field.attribute.many {
                 entries.push((Edn::keyword(ident.shared().clone()), self.single(&field, datum)?));
@@ -56,6 +71,11 @@ impl Plan {
                 _ => entries.push((Edn::keyword(ident.shared().clone()), Edn::list(values))),
             }
         }
+        // Several columns can have one attribute.
+        removed.sort_unstable();
+        removed.dedup();
+        removed.retain(|ident| ident.as_str() != ID && !has(&entries, ident));
+        entries.extend(removed.into_iter().map(|ident| (Edn::keyword(ident.shared().clone()), Edn::nil())));
         Ok(Edn::map(entries))
     }
 
@@ -76,7 +96,7 @@ impl Plan {
         let is_tuple = matches!(field.attribute.value_type, Type::Tuple(_));
         let is_bytes = field.attribute.value_type == Type::Bytes;
         let listed = match datum {
-            Datum::Cell(text) if text.trim_start().starts_with('[') => json::value(text),
+            Datum::Cell(text) => json::list(text),
             // A Parquet list of lists arrives as a string.
             Datum::Text(text) if is_bytes && text.starts_with('[') => json::value(text),
             _ => None,
@@ -190,6 +210,21 @@ impl Plan {
             _ => Ok(map),
         }
     }
+}
+
+/// The error for a number in `column` that `attribute` cannot hold.
+fn rounded(Attribute { ident, value_type, .. }: &Attribute, column: &str, datum: &Datum) -> Error {
+    let message = format!("{ident} is a {value_type}, which cannot hold all digits of {}", shown(datum));
+    let flag = type_flag(Header::read(column).name, &value_type.to_string());
+    Error::new(Code::ValueOutOfRange, message)
+        .with("attribute", ident)
+        .hint(format!("{flag} rounds such numbers"))
+}
+
+/// Whether `datum` stands for no value. So does an empty list, for a tuple or a vector.
+fn is_absent(attribute: &Attribute, datum: &Datum) -> bool {
+    let is_one_list = matches!(attribute.value_type, Type::Bytes | Type::Tuple(_)) && !attribute.many;
+    *datum == Datum::Null || (is_one_list && vectors::is_empty(datum))
 }
 
 fn article(value_type: &Type) -> &'static str {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use annals_edn::Keyword;
 use rustc_hash::FxHashMap;
 
 use crate::schema::{Attribute, Spelling, Type};
-use crate::spelling::{DayOrder, Decimal};
+use crate::spelling::{DayOrder, Decimal, Zone};
 
 /// Options that the user specifies.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +19,10 @@ pub struct Choices {
     pub decimal: Option<Decimal>,
     /// the date order; by default inferred from the columns
     pub dates: Option<DayOrder>,
+    /// the zone of times without an offset
+    pub zone: Zone,
+    /// lists are added to those of the database, so their order has no meaning
+    pub merges: bool,
     /// types by column
     pub types: Vec<(String, Type)>,
 }
@@ -43,11 +48,18 @@ pub struct Field {
     pub inner: Fields,
     /// For a foreign key, the unique attribute whose values the column has.
     pub target: Option<Attribute>,
+    /// The attribute that keeps the values as they are written.
+    pub exact: Option<Keyword>,
+    /// The user has chosen the type, and so accepts that numbers are rounded to it.
+    pub may_round: bool,
+    /// Its column has no values, so it only removes them.
+    pub is_empty: bool,
 }
 
 impl Field {
     pub fn of(attribute: Attribute) -> Field {
-        Field { attribute, spelling: Spelling::default(), inner: Fields::default(), target: None }
+        let (spelling, inner) = Default::default();
+        Field { attribute, spelling, inner, target: None, exact: None, may_round: false, is_empty: false }
     }
 }
 

@@ -120,6 +120,7 @@ fn descend<'a>(datum: &'a Datum, path: &[String], values: &mut Vec<&'a Datum>) {
     match datum {
         Datum::Many(items) => items.iter().flatten().for_each(|item| descend(item, path, values)),
         Datum::Record(record) => collect(record, path, values),
+        Datum::Null => {}
         _ if path.is_empty() => values.push(datum),
         _ => {}
     }

@@ -3,11 +3,13 @@
 use super::Plan;
 use super::fields::{Choices, Field, Fields};
 use crate::evidence::{Columns, Either, Verdict};
-use crate::spelling::{DayOrder, Decimal, instant, number};
+use crate::spelling::{DayOrder, Decimal, below_millis, has_offset, instant, number};
 use crate::{Source, Type, json};
 
 /// The suffix of an instant that is a plain date.
-const MIDNIGHT: &str = "T00:00:00.000-00:00";
+const MIDNIGHT: &str = "T00:00:00.000";
+/// The offset with which an instant is written.
+const UTC: &str = "-00:00";
 
 impl Plan {
     /// Determines whether all `columns` use the same decimal mark and date order.
@@ -62,12 +64,13 @@ impl Plan {
             return number(text, field.spelling.decimal).filter(|_| is_wanted);
         }
         let millis = instant(text, field.spelling.dates).filter(|_| self.mixed_dates)?;
-        let mut plain = String::new();
-        annals_edn::instant::write(&mut plain, millis).ok()?;
-        if plain.ends_with(MIDNIGHT) {
-            plain.truncate(plain.len() - MIDNIGHT.len());
-        }
-        Some(plain)
+        let mut written = String::new();
+        annals_edn::instant::write(&mut written, millis).ok()?;
+        let plain = [written.strip_suffix(UTC)?, below_millis(text)].concat();
+        Some(match has_offset(text) {
+            true => plain + UTC,
+            false => plain.strip_suffix(MIDNIGHT).unwrap_or(&plain).to_owned(),
+        })
     }
 }
 

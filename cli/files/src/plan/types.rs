@@ -62,6 +62,8 @@ pub struct Typing<'a> {
     pub column: &'a Column,
     /// The file declares the attribute as an export does, so `2.375` has a decimal point.
     pub is_exported: bool,
+    /// `--type` names the column.
+    pub is_chosen: bool,
 }
 
 impl Typing<'_> {
@@ -75,14 +77,17 @@ impl Typing<'_> {
         if *element == Type::Instant {
             found.spelling.dates = ORDERS[self.dates(true)?.unwrap_or_default()];
             let note = |seen| format!("{} is truncated to milliseconds", self.shown(seen));
-            found.note = self.column.below_millis.as_ref().map(note);
+            found.note = self.column.below_millis.as_ref().filter(|_| self.is_chosen).map(note);
         } else if element.is_spelled() {
             let way = self.numbers(true)?.unwrap_or_default();
             found.spelling.decimal = DECIMALS[way];
             let size = self.column.sizes[way];
             let is_rounded = (*element == Type::Double && size.beyond_double)
                 || (*element == Type::Float && size.beyond_float);
-            found.note = is_rounded.then(|| format!("some values are rounded to fit a {element}"));
+            found.note = is_rounded.then(|| match self.is_chosen {
+                true => format!("some values are rounded to fit a {element}"),
+                false => format!("values that a {element} would round are rejected"),
+            });
         }
         Ok(found)
     }

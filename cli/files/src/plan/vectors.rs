@@ -59,6 +59,7 @@ fn element(datum: &Datum) -> Edn {
         Datum::Cell(text) => text.parse::<f64>().map_or_else(|_| Edn::string(text.as_str()), Edn::double),
         Datum::Text(text) => Edn::string(text.as_str()),
         Datum::Bool(truth) => Edn::bool(*truth),
+        Datum::Null => Edn::nil(),
         // These appear only in an error.
         Datum::Many(_) => Edn::symbol("a list"),
         Datum::Record(_) => Edn::symbol("an object"),

@@ -7,25 +7,30 @@ use annals_edn::reader::Forms;
 
 use crate::json;
 
-/// Every line, including blank ones, without its line break.
+/// Every line, including blank ones, without its last byte. LF, CRLF and CR each end a line.
 pub fn lines(text: &str) -> impl Iterator<Item = Range<usize>> {
     let mut next = 0;
-    text.split_terminator('\n').map(move |line| {
-        let start = next;
-        next += line.len() + 1;
-        start..start + line.len()
+    // A search for one byte is several times faster.
+    let has_cr = text.contains('\r');
+    std::iter::from_fn(move || {
+        let (start, rest) = (next, text.get(next..).filter(|rest| !rest.is_empty())?);
+        let end =
+            if has_cr { rest.bytes().position(is_break) } else { rest.find('\n') }.unwrap_or(rest.len());
+        let end = start + end + usize::from(rest[end..].starts_with("\r\n"));
+        next = end + 1;
+        Some(start..end)
     })
 }
 
 /// True if the first non-blank line is a complete object.
 pub fn is_json_by_lines(text: &str) -> bool {
-    let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
+    let first = text.split(['\n', '\r']).find(|line| !line.trim().is_empty()).unwrap_or_default();
     first.trim_start().starts_with('{') && json::syntax_error(first).is_none()
 }
 
 /// True if the first line with content is a complete form other than a vector of maps.
 pub fn is_edn_by_lines(text: &str) -> bool {
-    let firsts = text.lines().map(|line| Forms::new(line).next());
+    let firsts = text.split(['\n', '\r']).map(|line| Forms::new(line).next());
     match firsts.flatten().next() {
         Some(Ok(form)) => {
             !form.as_vector().is_some_and(|items| items.iter().all(|item| item.as_map().is_some()))
@@ -71,7 +76,7 @@ pub fn maps(text: &str, has_comments: bool, mut take: impl FnMut(Range<usize>)) 
                 _ => {}
             }
             let closed = matches!(byte, b']' | b'}' | b')') && depth <= base;
-            let ended = depth == base && matches!(byte, b',' | b'\n');
+            let ended = depth == base && (byte == b',' || is_break(byte));
             if closed || ended {
                 take(begun..(at + usize::from(closed)).min(bytes.len()));
                 start = None;
@@ -102,7 +107,11 @@ fn end_of_string(bytes: &[u8], mut at: usize) -> usize {
 
 /// The last byte before the end of the line.
 fn end_of_line(bytes: &[u8], at: usize) -> usize {
-    bytes[at..].iter().position(|byte| *byte == b'\n').map_or(bytes.len(), |length| at + length - 1)
+    bytes[at..].iter().position(|byte| is_break(*byte)).map_or(bytes.len(), |length| at + length - 1)
+}
+
+fn is_break(byte: u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
 }
 
 #[cfg(test)]
@@ -120,6 +129,7 @@ mod tests {
         let lines = |text| Vec::from_iter(lines(text));
         assert_eq!(lines("a\n\nb"), [0..1, 2..2, 3..4]);
         assert_eq!(lines("a\n"), std::slice::from_ref(&(0..1)));
+        assert_eq!(lines("a\r\nb\r\rc"), [0..2, 3..4, 5..5, 6..7]);
         assert!(lines("").is_empty());
     }
 

@@ -180,11 +180,13 @@ impl Table {
         names: &[Option<Arc<str>>],
         cells: &mut Vec<Cell<'a>>,
         nulls: &[String],
+        keeps_empty: bool,
     ) -> Result<Record, Error> {
         self.dialect.split(row, 0, cells).map_err(|bad| bad_quote(Lines { text: row, rows: None }, bad))?;
         let mut record = Vec::with_capacity(self.names.len());
+        let is_empty = |cell: &Cell<'_>| cell.text.is_empty() || nulls.iter().any(|null| *null == cell.text);
         for (column, cell) in cells.iter().enumerate() {
-            if cell.text.is_empty() || nulls.iter().any(|null| *null == cell.text) {
+            if is_empty(cell) {
                 continue;
             }
             let Some(name) = names.get(column) else {
@@ -200,9 +202,14 @@ impl Table {
             let Some(name) = name else { continue };
             if self.encodings[column] == CellEncoding::Plain && !self.is_sheet {
                 record.push((Arc::clone(name), Datum::Cell(cell.content().to_owned())));
-            } else if let Some(datum) = self.datum(column, cell)? {
+            } else if let Some(datum) = self.datum(column, cell)?.or(keeps_empty.then_some(Datum::Null)) {
                 record.push((Arc::clone(name), datum));
             }
+        }
+        if keeps_empty {
+            let empty =
+                names.iter().enumerate().filter(|(column, _)| cells.get(*column).is_none_or(is_empty));
+            record.extend(empty.filter_map(|(_, name)| Some((name.clone()?, Datum::Null))));
         }
         Ok(record)
     }

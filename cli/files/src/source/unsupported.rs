@@ -42,7 +42,9 @@ pub fn check(extension: &str, text: &str) -> Result<(), Error> {
 
 /// The usual extension of such a text, or an empty string.
 fn kind_of(text: &str) -> &'static str {
-    let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+    let lines = text
+        .split(['\n', '\r'])
+        .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
     let lines: Vec<&str> = lines.take(SAMPLE_LINES).collect();
     let starts = |line: &str, openings: &[&str]| {
         openings

@@ -1,4 +1,5 @@
-//! Parses dates and times as spreadsheets save them in any locale. Without an offset they are UTC.
+//! Parses dates and times as spreadsheets save them in any locale. Without an offset they are read as UTC, and the
+//! caller applies its [`Zone`](super::Zone).
 
 use annals_edn::instant::parse;
 use jiff::civil::{Date, Time};
@@ -67,10 +68,24 @@ fn timestamp(text: &str) -> Option<i64> {
 }
 
 /// True if the time in `text` has a non-zero digit after the milliseconds, which an instant cannot store.
+#[must_use]
 pub fn is_below_millis(text: &str) -> bool {
-    let fraction = text.split_once(':').and_then(|(_, time)| time.split_once('.'));
-    let digits = fraction.map_or("", |(_, fraction)| fraction).bytes().take_while(u8::is_ascii_digit);
-    digits.skip(3).any(|digit| digit != b'0')
+    !below_millis(text).is_empty()
+}
+
+/// The digits of the time in `text` that follow the milliseconds, without trailing zeros.
+pub fn below_millis(text: &str) -> &str {
+    let fraction = text.split_once(':').and_then(|(_, time)| time.split_once('.')).map_or("", |(_, it)| it);
+    let digits = &fraction[..fraction.bytes().take_while(u8::is_ascii_digit).count()];
+    digits.get(3..).unwrap_or_default().trim_end_matches('0')
+}
+
+/// True if the date `text` states its offset from UTC.
+#[must_use]
+pub fn has_offset(text: &str) -> bool {
+    let starts_time = |pair: &[u8]| matches!(pair, [b'0'..=b'9', b':' | b'T' | b't']);
+    let time = text.as_bytes().windows(2).position(starts_time).map_or("", |at| &text[at..]);
+    text.ends_with(['Z', 'z']) || time.contains(['+', '-'])
 }
 
 /// Parses complete ISO 8601 dates. Forms without a day are treated as years or codes.
@@ -210,6 +225,16 @@ mod tests {
         }
         assert_eq!(instant("12/18/2026 12:05 AM", DayOrder::MonthFirst), Some(DAY + 5 * 60_000));
         assert_eq!(instant("+12345-01-01T00:00:00.000Z", DayOrder::DayFirst), Some(327_403_382_400_000));
+    }
+
+    #[test]
+    fn only_a_sign_after_the_time_is_an_offset() {
+        let local =
+            ["2026-12-18", "18-OCT-2026", "18-12-2026 2:05 PM", "2026-12-18T12", "-0044-03-15T12:00:00.5"];
+        assert!(!local.into_iter().any(has_offset));
+        assert!(
+            ["2026-12-18T12Z", "2026-12-18T12-05:00", "18.12.2026 12:05 +01"].into_iter().all(has_offset)
+        );
     }
 
     #[test]

@@ -83,6 +83,14 @@ pub fn is_kept_by_float(number: &str) -> bool {
         || number.parse::<f32>().is_ok_and(|x| digits(number) == digits(&format!("{x:e}")) && x.is_finite())
 }
 
+/// True if `stored`, the floating-point value of `number`, does not print with the same digits at any precision.
+#[must_use]
+pub fn is_rounded(number: &str, stored: impl std::fmt::LowerExp) -> bool {
+    let written = digits(number);
+    let precision = written.len().saturating_sub(1);
+    written != digits(&format!("{stored:e}")) && written != digits(&format!("{stored:.precision$e}"))
+}
+
 fn is_short(number: &str, digits: u32) -> bool {
     number.len() <= digits as usize && !number.bytes().any(|byte| matches!(byte, b'e' | b'E'))
 }
@@ -174,6 +182,16 @@ mod tests {
             assert_eq!(number(text, Decimal::Point).as_deref(), point, "{text}");
             assert_eq!(number(text, Decimal::Comma).as_deref(), comma, "{text}");
         }
+    }
+
+    #[test]
+    fn a_number_is_rounded_only_if_its_digits_cannot_be_printed_again() {
+        let as_float = |text: &str| is_rounded(text, text.parse::<f32>().unwrap());
+        assert!(["16777217", "0.123456789", "1e-50", "1e39"].into_iter().all(as_float));
+        assert!(
+            !["16777216", "0.1", "0.100000001", "0.10000000149011612", "0", "1.50"].into_iter().any(as_float)
+        );
+        assert!(is_rounded("9007199254740993", 2f64.powi(53)) && !is_rounded("0.10000000000000001", 0.1));
     }
 
     #[test]

@@ -54,7 +54,10 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
         None if plan.has_key() => String::new(),
         None => "\neach record is a new entity; use --key COLUMN to identify entities by a column".to_owned(),
     };
-    format!("{text}\n{table}{key}")
+    let zone = (!plan.local_times.is_empty()).then(|| {
+        format!("\n{}", plan.zone.assumption(&Vec::from_iter(plan.local_times.iter().map(|it| shown(it)))))
+    });
+    format!("{text}\n{table}{}{key}", zone.unwrap_or_default())
 }
 
 /// What was detected, skipped or left as it is when the file was read, one line each.
@@ -83,14 +86,17 @@ pub fn notes(file: &ImportFile) -> impl Iterator<Item = String> {
     notes.map(|text| format!("{}: {text}", file.path.display()))
 }
 
-/// One line for the records that update existing entities, and one for those that repeat a key.
+/// One line each for the records that update existing entities, that repeat a key, and that contradict each other.
 pub fn effects(file: &ImportFile, survey: &Survey) -> impl Iterator<Item = String> {
     let effects = [
         (Effect::Updates, "will update existing entities"),
         (Effect::Merges, "will be merged into an earlier record with the same key"),
     ];
-    effects.into_iter().filter_map(|(effect, what)| {
-        let (first, count) = survey.count(effect)?;
+    let conflicts = file.conflicts.keys().min().map(|first| (*first, file.conflicts.len()));
+    let conflicts = (conflicts, "will be rejected for contradicting another with the same key");
+    let all = effects.into_iter().map(|(effect, what)| (survey.count(effect), what)).chain([conflicts]);
+    all.filter_map(|(found, what)| {
+        let (first, count) = found?;
         Some(format!(
             "{}: {} {what} (first: line {})",
             file.path.display(),

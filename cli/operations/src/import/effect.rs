@@ -15,7 +15,8 @@ pub enum Effect {
     Declares,
 }
 
-/// The attributes of an entity map, with their values.
+/// The attributes for which an entity map has a value, with their values.
 pub fn entries(form: &Edn) -> impl Iterator<Item = (&Keyword, &Edn)> {
-    form.as_map().unwrap_or_default().iter().filter_map(|(key, value)| Some((key.as_keyword()?, value)))
+    let stated = form.as_map().unwrap_or_default().iter().filter(|(_, value)| !value.is_nil());
+    stated.filter_map(|(key, value)| Some((key.as_keyword()?, value)))
 }

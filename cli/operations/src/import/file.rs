@@ -11,13 +11,15 @@ use annals_files::source::Records;
 use annals_files::{Content, Converter};
 use annals_files::{Plan, Quotes, Reading, Source};
 
-use super::effect::Effect;
+use super::digits::Digits;
+use super::effect::{Effect, entries};
 use super::input::bytes_of;
 use super::input::original;
 use super::parallel::in_order;
-use super::plan::{self, Line};
+use super::plan::{self, Line, Mode};
+use super::replacement::Replacement;
 use super::schema_records::SchemaRecords;
-use super::stages::{KeyMembers, Stage, name_of};
+use super::stages::{KeyMembers, Stage, has_name, name_of};
 use super::unpack::unpack;
 use super::vectors::Vectors;
 use crate::failure::prefixed;
@@ -59,12 +61,26 @@ pub struct ImportFile {
     pub key_members: KeyMembers,
     /// The attributes whose lists in EDN records are vectors, once they are known.
     pub vectors: Vectors,
+    /// What the literals of EDN records are checked against, once that is known.
+    pub digits: Digits,
+    /// What its records replace, once that is known.
+    pub replacement: Replacement,
+    /// The records that are rejected because they contradict an earlier one, once they are known.
+    pub conflicts: HashMap<usize, Conflict>,
     /// The ids of its records that this run may use although their entities are deleted.
     pub revived: HashSet<i64>,
     /// The digest of its bytes, and of the columns that its directories add.
     content: [u8; 32],
     /// The digest of its bytes and of the options that interpret them.
     digest: [u8; 32],
+}
+
+/// The reason why a record contradicts another one with the same key.
+pub struct Conflict {
+    /// The other record. It is the same one if that describes an entity twice.
+    pub first: usize,
+    /// The attribute whose values differ.
+    pub attribute: Keyword,
 }
 
 impl ImportFile {
@@ -100,6 +116,9 @@ impl ImportFile {
             linked_keys: HashSet::new(),
             key_members: KeyMembers::default(),
             vectors: Vectors::default(),
+            digits: Digits::default(),
+            replacement: Replacement::default(),
+            conflicts: HashMap::new(),
             revived: HashSet::new(),
             content,
             digest: content,
@@ -128,19 +147,48 @@ impl ImportFile {
         let of_keys = self.plan.as_ref().filter(|_| keys_only).and_then(Converter::of_keys);
         let converter = of_keys.or_else(|| self.plan.as_ref().map(Converter::new));
         let records = converter.as_ref().map_or_else(|| self.source.records(), |it| it.records(&self.source));
-        Entities { source: &self.source, records, converter, vectors: &self.vectors }
+        Entities { file: self, records, converter }
+    }
+
+    /// Returns a reader of entity maps as they are sent, in which an empty cell is nil if it can remove a value.
+    pub fn whole_entities(&self) -> Entities<'_> {
+        let mut entities = self.entities(false);
+        if self.replacement.is_on {
+            entities.records.keep_empty_cells();
+        }
+        entities
     }
 
     /// Calls `visit` in order with each record that is a valid entity map. See [`ImportFile::entities`] for `keys_only`.
-    pub fn each_entity(&self, keys_only: bool, mut visit: impl FnMut(usize, Edn)) -> Result<(), Error> {
+    pub fn each_entity(&self, keys_only: bool, visit: impl FnMut(usize, Edn)) -> Result<(), Error> {
+        self.each(|| self.entities(keys_only), |_| true, visit)
+    }
+
+    /// The same for the [`ImportFile::whole_entities`] of the records that are `wanted`.
+    pub fn each_whole_entity(
+        &self,
+        wanted: impl Fn(usize) -> bool + Sync,
+        visit: impl FnMut(usize, Edn),
+    ) -> Result<(), Error> {
+        self.each(|| self.whole_entities(), wanted, visit)
+    }
+
+    fn each<'a>(
+        &'a self,
+        reader: impl Fn() -> Entities<'a> + Sync,
+        wanted: impl Fn(usize) -> bool + Sync,
+        mut visit: impl FnMut(usize, Edn),
+    ) -> Result<(), Error> {
         let message = format!("examining {}", self.path.display());
         let bar =
             Progress::start(Some(self.len() as u64), "{msg} {wide_bar} {pos}/{len} lines{pace}", message);
         let worker = || {
-            let mut entities = self.entities(keys_only);
+            let (mut entities, wanted) = (reader(), &wanted);
             move |part: usize| {
                 let range = part * PART_RECORDS..self.len().min((part + 1) * PART_RECORDS);
-                Vec::from_iter(range.filter_map(|at| Some((at, entities.read(at).ok()??))))
+                Vec::from_iter(
+                    range.filter(|at| wanted(*at)).filter_map(|at| Some((at, entities.read(at).ok()??))),
+                )
             }
         };
         in_order(self.len().div_ceil(PART_RECORDS), worker, |part| {
@@ -154,6 +202,14 @@ impl ImportFile {
     pub fn name(&self) -> String {
         let name = self.unpacked.0.file_stem().filter(|_| self.path != Path::new("-"));
         name.map(|name| original(&name.to_string_lossy()).to_owned()).unwrap_or_default()
+    }
+
+    /// Whether it has the records that an import has rejected.
+    pub fn is_retry(&self) -> bool {
+        self.unpacked
+            .0
+            .file_stem()
+            .is_some_and(|stem| stem.to_str().is_some_and(|stem| original(stem) != stem))
     }
 
     /// The column mapping, or `None` for EDN.
@@ -205,7 +261,7 @@ impl ImportFile {
     pub fn lines<'a>(&'a self, unique: &'a HashSet<Keyword>, stage: &'a Stage) -> Lines<'a> {
         Lines {
             file: self,
-            entities: self.entities(false),
+            entities: self.whole_entities(),
             unique,
             stage,
             names: HashSet::new(),
@@ -219,6 +275,18 @@ impl ImportFile {
         let stage = Stage::Whole;
         let mut lines = self.lines(identities, &stage);
         (0..self.len()).all(|at| !matches!(lines.read(at), Ok(Some(line)) if line.only_once))
+    }
+
+    /// Whether replacing may have another effect than merging. The file must be set to replace.
+    pub fn depends_on_replacing(&self) -> Result<bool, Error> {
+        let mut depends = !self.conflicts.is_empty();
+        // An entity with a local name gets its references when it exists.
+        let differs = |form: &Edn| {
+            self.replacement.is_needed(form)
+                || (name_of(form).is_some() && entries(form).filter(|(_, it)| has_name(it)).count() > 1)
+        };
+        self.each_whole_entity(|_| true, |_, form| depends = depends || differs(&form))?;
+        Ok(depends)
     }
 
     /// The id of the transaction that holds exactly `lines` of this file, imported into `database`.
@@ -260,11 +328,10 @@ impl ImportFile {
 
 /// Reads the records of a file as entity maps.
 pub struct Entities<'a> {
-    source: &'a Source,
+    file: &'a ImportFile,
     records: Records<'a>,
     /// EDN needs none.
     converter: Option<Converter<'a>>,
-    vectors: &'a Vectors,
 }
 
 impl Entities<'_> {
@@ -278,14 +345,22 @@ impl Entities<'_> {
 
     /// The same, and whether the map differs from the text of the record.
     fn read_converted(&mut self, at: usize) -> Result<Option<(Edn, bool)>, Error> {
-        if let Some(converter) = &self.converter {
-            let form = self.records.read(at)?.map_or(Ok(None), |record| converter.entity(&record))?;
-            return Ok(form.map(|form| (form, true)));
+        let ImportFile { source, vectors, digits, replacement, conflicts, .. } = self.file;
+        if let Some(Conflict { attribute, .. }) = conflicts.get(&at) {
+            let message = format!("{attribute} differs from another record with the same key");
+            return Err(Error::new(Code::DatomsConflict, message)
+                .with("attribute", attribute)
+                .hint("remove one of them; --merge keeps the last value, and joins lists"));
         }
-        let form = plan::map_in(self.source.piece(at))?.filter(|form| form.get(ALIAS).is_none());
+        let form = match &self.converter {
+            Some(converter) => self.records.read(at)?.map_or(Ok(None), |record| converter.entity(&record))?,
+            None => plan::map_in(source.piece(at))?.filter(|form| form.get(ALIAS).is_none()),
+        };
         let Some(mut form) = form else { return Ok(None) };
-        let has_vectors = self.vectors.convert(&mut form)?;
-        Ok(Some((form, has_vectors)))
+        let is_converted = self.converter.is_some()
+            || (vectors.convert(&mut form)? | digits.check(&mut form, source.piece(at))?);
+        let has_idle_nils = replacement.drop_idle_nils(&mut form);
+        Ok(Some((form, is_converted || has_idle_nils)))
     }
 }
 
@@ -318,10 +393,11 @@ impl Lines<'_> {
             self.empty.push(at);
             return Ok(None);
         }
+        let is_partial = self.file.replacement.is_partial(&form);
         if !is_converted && matches!(self.stage, Stage::Whole) {
             // Send the original text, so that error spans refer to it.
             let text = piece[..form.span.end as usize].to_string();
-            return Ok(Some(Line::new(at, &form, text, self.unique)));
+            return Ok(Some(self.line(at, &form, text, is_partial)));
         }
         let name = name_of(&form).map(str::to_owned).filter(|_| !matches!(self.stage, Stage::Whole));
         let repeated = name.as_ref().is_some_and(|name| !self.names.insert(name.clone()));
@@ -333,7 +409,7 @@ impl Lines<'_> {
             stage => stage.part(form, repeated, &self.file.key_members),
         };
         let Some(form) = part else { return Ok(None) };
-        let line = Line::new(at, &form, form.to_string(), self.unique);
+        let line = self.line(at, &form, form.to_string(), is_partial);
         Ok(Some(match (self.stage, name) {
             (Stage::Whole, _) => line,
             (Stage::References(names), Some(name)) if !names.contains_key(&name) => {
@@ -343,6 +419,15 @@ impl Lines<'_> {
             (Stage::References(_), Some(_)) => line.among_others(!repeated),
             (stage, _) => line.among_others(matches!(stage, Stage::Reserved)),
         }))
+    }
+
+    fn line(&self, at: usize, form: &Edn, text: String, is_partial: bool) -> Line {
+        let replacement = &self.file.replacement;
+        let mut line = Line::new(at, form, text, self.unique, replacement.owners().filter(|_| !is_partial));
+        if replacement.is_on && replacement.is_needed(form) {
+            line.mode = if is_partial { Mode::Merges } else { Mode::Replaces };
+        }
+        line
     }
 }
 

@@ -21,6 +21,7 @@ use crate::import::columns::Unmatched;
 use crate::import::dated::file::Opened;
 use crate::import::declarations::Declarer;
 use crate::import::describe::{describe, effects, notes, question};
+use crate::import::digits::Digits;
 use crate::import::file::ImportFile;
 use crate::import::leftovers::send_left;
 use crate::import::path::{self, Path};
@@ -28,12 +29,13 @@ use crate::import::prepare::{self, Part};
 use crate::import::presence::{Presence, UNVERIFIED};
 use crate::import::rejections::Rejections;
 use crate::import::rejects_file::command;
+use crate::import::replacement::Replacement;
 use crate::import::runs::Selection;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage, UNKNOWN_ID};
 use crate::import::survey::Survey;
 use crate::import::vectors::Vectors;
-use crate::import::{aliases, dated, location, namespace, revival, runs, sql};
+use crate::import::{aliases, conflicts, dated, location, namespace, revival, runs, sql};
 use crate::options::ImportArguments;
 use crate::policy::has_policy;
 use crate::report::Progress;
@@ -99,6 +101,7 @@ pub async fn run(
             false => runs::select(client, arguments, &mut file).await.map_err(resumable)?,
         };
         if !arguments.dry_run {
+            runs::check_mapping(client, arguments, &file, &selection).await.map_err(resumable)?;
             revival::select(client, arguments, &mut file).await.map_err(resumable)?;
         }
         total.missing += selection.earlier.missing;
@@ -184,7 +187,11 @@ async fn examine(
     }
     let mut survey = Survey::of(client, database, file, &known).await?;
     schema.declare(&survey.undeclared);
+    schema.declare(file.plan().map_or(&[], |plan| &plan.declared));
     file.vectors = Vectors::of(&schema);
+    file.digits = Digits::of(&schema, arguments.zone.unwrap_or_default());
+    file.replacement = Replacement::of(&schema, !arguments.merge, file.is_retry());
+    file.conflicts = conflicts::find(file, &mut survey)?;
     if arguments.namespace.is_none()
         && let Err(error) = namespace::check(client, arguments, file, &known, &survey).await
         && !runs::is_unfinished(client, database, file).await?

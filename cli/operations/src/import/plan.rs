@@ -21,9 +21,20 @@ pub struct Line {
     pub is_rest: bool,
     /// It is not idempotent: one of its entities has no key, or gets a new one.
     pub only_once: bool,
+    /// How its transaction must treat the values that the database has.
+    pub mode: Mode,
     tempid: bool,
     may_replace: bool,
     named: Vec<(Keyword, Edn)>,
+}
+
+/// What a line does with the values of the attributes that it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It has only single values, or only new entities, so both modes have the same effect.
+    Either,
+    Replaces,
+    Merges,
 }
 
 /// The entity map that a line of EDN holds; `None` for a line without a form.
@@ -46,19 +57,32 @@ pub fn map_in(text: &str) -> Result<Option<Edn>, Error> {
     Ok(Some(form))
 }
 
+#[derive(Clone, Copy)]
+struct Attributes<'a> {
+    unique: &'a HashSet<Keyword>,
+    owners: Option<&'a HashSet<Keyword>>,
+}
+
 impl Line {
-    /// Line `at`, whose `text` was parsed as the map `form`.
-    pub fn new(at: usize, form: &Edn, text: String, unique: &HashSet<Keyword>) -> Line {
+    /// Line `at`, whose `text` was parsed as the map `form`. The nested maps of the attributes `owners` replace those that exist.
+    pub fn new(
+        at: usize,
+        form: &Edn,
+        text: String,
+        unique: &HashSet<Keyword>,
+        owners: Option<&HashSet<Keyword>>,
+    ) -> Line {
         let mut line = Line {
             at,
             text,
             is_rest: false,
             only_once: false,
+            mode: Mode::Either,
             tempid: false,
             may_replace: false,
             named: Vec::new(),
         };
-        line.look(form.as_map().unwrap_or_default(), unique);
+        line.look(form.as_map().unwrap_or_default(), Attributes { unique, owners }, false);
         line
     }
 
@@ -67,42 +91,43 @@ impl Line {
         Line { tempid: false, is_rest, ..self }
     }
 
-    fn look(&mut self, entries: &[(Edn, Edn)], unique: &HashSet<Keyword>) {
+    fn look(&mut self, entries: &[(Edn, Edn)], attributes: Attributes<'_>, is_owned: bool) {
         let (mut is_there, mut names, mut keys) = (false, 0, 0);
-        for (key, value) in entries {
+        for (key, value) in entries.iter().filter(|(_, value)| !value.is_nil()) {
             let attribute = match &key.node {
                 Node::Keyword(keyword) => keyword.clone(),
                 Node::Str(text) => Keyword::new(text.trim_start_matches(':')),
                 _ => continue,
             };
+            let owns = attributes.owners.is_some_and(|owners| owners.contains(&attribute));
             if attribute.as_str() == "db/id" {
                 self.tempid |= is_tempid(value);
                 is_there |= !is_tempid(value) && value.as_tagged().is_none();
                 names += 1;
-            } else if unique.contains(&attribute) || attribute.as_str() == "db/ident" {
+            } else if attributes.unique.contains(&attribute) || attribute.as_str() == "db/ident" {
                 names += 1;
                 keys += 1;
                 self.named.push((attribute, value.clone()));
             }
-            self.look_into(value, unique);
+            self.look_into(value, attributes, owns);
         }
         self.may_replace |= names > 1;
-        self.only_once |= is_there == (keys > 0);
+        self.only_once |= is_there == (keys > 0) && !(is_owned && names == 0);
     }
 
-    fn look_into(&mut self, value: &Edn, unique: &HashSet<Keyword>) {
+    fn look_into(&mut self, value: &Edn, attributes: Attributes<'_>, is_owned: bool) {
         match &value.node {
-            Node::Map(entries) => self.look(entries, unique),
+            Node::Map(entries) => self.look(entries, attributes, is_owned),
             Node::Vector(items) => {
                 if let [Edn { node: Node::Keyword(attribute), .. }, value] = items.as_slice()
-                    && unique.contains(attribute)
+                    && attributes.unique.contains(attribute)
                 {
                     self.named.push((attribute.clone(), value.clone()));
                 }
-                items.iter().for_each(|item| self.look_into(item, unique));
+                items.iter().for_each(|item| self.look_into(item, attributes, is_owned));
             }
             Node::List(items) | Node::Set(items) => {
-                items.iter().for_each(|item| self.look_into(item, unique))
+                items.iter().for_each(|item| self.look_into(item, attributes, is_owned))
             }
             _ => {}
         }
@@ -129,6 +154,11 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Whether some line has `mode`.
+    pub fn has(&self, mode: Mode) -> bool {
+        self.lines.iter().any(|line| line.mode == mode)
+    }
+
     /// True if one transaction could give a different result than one per line, provided that a value of
     /// [`Batch::shared`] already exists.
     pub fn may_differ(&self) -> bool {
@@ -213,7 +243,7 @@ mod tests {
         let mut batches = Vec::new();
         for (at, text) in texts.iter().enumerate() {
             let form = map_in(text).unwrap();
-            let line = form.map(|form| Line::new(at, &form, text.to_string(), &unique));
+            let line = form.map(|form| Line::new(at, &form, text.to_string(), &unique, None));
             batches.extend(line.into_iter().flat_map(|line| batcher.take(line)));
         }
         batches.extend(batcher.close());
@@ -237,7 +267,13 @@ mod tests {
                 if rejected.contains(&at) {
                     batches.extend(batcher.pass(at, at == 0));
                 } else {
-                    batches.extend(batcher.take(Line::new(at, &form, "{:x 1}".into(), &HashSet::new())));
+                    batches.extend(batcher.take(Line::new(
+                        at,
+                        &form,
+                        "{:x 1}".into(),
+                        &HashSet::new(),
+                        None,
+                    )));
                 }
             }
             batches.extend(batcher.close());
@@ -266,17 +302,19 @@ mod tests {
         let unique: HashSet<Keyword> = [Keyword::new("u/a")].into();
         let only_once = |text: &str| {
             let form = map_in(text).unwrap().unwrap();
-            Line::new(0, &form, text.into(), &unique).only_once
+            Line::new(0, &form, text.into(), &unique, Some(&[Keyword::new("parts")].into())).only_once
         };
         let again = [
             "{:u/a 1 :x 1}",
             "{:db/id #annals/name \"e\" :u/a 1}",
             "{:db/id :x/y :x 1}",
+            "{:u/a 1 :parts [{:y 1 :parts {:y 2}}]}",
             "{:u/a 1 :x ({:u/a 2} [:u/a 3])}",
         ];
         assert!(!again.into_iter().any(only_once));
         let once = [
             "{:x 1}",
+            "{:u/a nil :parts {:y 1}}",
             "{:db/id \"e\" :x 1}",
             "{:db/id #annals/name \"e\" :x 1}",
             "{:u/a 1 :x {:y 1}}",

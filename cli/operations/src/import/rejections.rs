@@ -66,7 +66,12 @@ impl Rejections {
                 None => file.source.line(at).to_string(),
             };
             // The position is printed as a prefix instead.
-            let error = render(&error.without_span(), "");
+            let mut error = render(&error.without_span(), "");
+            // Finding a line number reads the file, so only a printed error has that of the other record.
+            if let Some(conflict) = file.conflicts.get(&at) {
+                let other = format!(" (line {})", file.source.line(conflict.first));
+                error.insert_str(error.find('\n').unwrap_or(error.len()), &other);
+            }
             note(format_args!("{}:{place}: {error}", file.path.display()));
         }
         true

@@ -89,7 +89,7 @@ fn write(
         // The line ending tells an export from other tables.
         write!(out, "{header}{}", if source.has_export_layout() { "\r\n" } else { "\n" })?;
     }
-    let is_vector = source.format == Format::Edn && pieces.clone().any(|piece| piece.contains('\n'));
+    let is_vector = source.format == Format::Edn && pieces.clone().any(|piece| piece.contains(['\n', '\r']));
     if is_vector {
         writeln!(out, "[")?;
     }
@@ -115,6 +115,8 @@ pub fn command(
     if let Some(plan) = file.plan() {
         let links = arguments.links.iter().filter(|link| plan.has_column(&link.column));
         options.extend(links.map(|link| ("--ref", link.to_string())));
+        let types = arguments.types.iter().filter(|(column, _)| plan.has_column(column));
+        options.extend(types.map(|(column, value_type)| ("--type", format!("{column}={value_type}"))));
         // Make explicit what was inferred from the other records or from the original file name.
         if plan.namespace != file.name() {
             options.push(("--namespace", plan.namespace.clone()));
@@ -131,6 +133,7 @@ pub fn command(
         options.extend(decimal.map(|decimal| ("--decimal", decimal.to_owned())));
         options.extend(dates.map(|dates| ("--dates", dates.to_owned())));
     }
+    options.extend(arguments.zone.map(|zone| ("--zone", zone.to_string())));
     options.extend(arguments.nulls.iter().map(|null| ("--null", null.clone())));
     options.extend(arguments.header.map(|_| ("--header", "1".to_owned())));
     if file.source.format == Format::Json {
@@ -159,9 +162,8 @@ pub fn command(
         let between = if value.starts_with('-') { '=' } else { ' ' };
         command.push_str(&format!(" {flag}{between}{}", word(&value)));
     }
-    if arguments.remove_guards {
-        command.push_str(" --remove-guards");
-    }
+    let flags = [(arguments.remove_guards, " --remove-guards"), (arguments.merge, " --merge")];
+    command.extend(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag));
     command
 }
 

@@ -1,7 +1,7 @@
 //! Tracks the runs of an import, so that an interrupted run is resumed and a finished one is not repeated by accident.
 //!
 //! A run begins and ends with an empty transaction under an id of its own. The first one records the batch size,
-//! because the ids of the batches depend on it.
+//! because the ids of the batches depend on it, and whether its records replace or merge.
 //!
 //! In a bulk load, the first transaction is part of the load, and says so. The last one lists the records that it has left,
 //! so a load that lacks it and some of its batches was truncated by a restore.
@@ -52,6 +52,8 @@ struct BegunRun {
     earlier: Presence,
     /// It is a bulk load, of which a restore has kept only the start.
     is_truncated: bool,
+    /// It was begun without `--merge`, by a release that has that option.
+    replaces: bool,
 }
 
 impl Selection {
@@ -134,6 +136,14 @@ pub async fn select(
     // Reverting a run that --again has added leaves the one before it.
     while mark_t(client, database, file, file.run, ABANDONED).await?.is_none() {
         let run = examine(client, arguments, file).await?;
+        if run.replaces != file.replacement.is_on && !run.is_gone() {
+            let is_finished = file.run < ended;
+            if !is_finished && is_repeatable(client, database, file).await? {
+                file.run = latest + 1;
+                return Ok(Selection { abandoned: Some(latest), earlier: Presence::default() });
+            }
+            follow_mode(file, run.replaces, is_finished)?;
+        }
         if !run.is_gone() {
             let is_complete =
                 run.earlier.missing == 0 && run.earlier.last_reverted.is_none() && !run.is_truncated;
@@ -164,6 +174,26 @@ pub async fn select(
     ));
     file.run = latest + 1;
     Ok(Selection { abandoned: Some(latest), earlier: Presence::default() })
+}
+
+/// Continues a run that `replaces` although the command does not, or the reverse. A finished one is replayed as it was.
+fn follow_mode(file: &mut ImportFile, replaces: bool, is_finished: bool) -> Result<(), Error> {
+    let (path, start_over) = (file.path.display().to_string(), "to start over, undo it with 'annals revert'");
+    if !is_finished && replaces {
+        let message = format!("{path}: its unfinished import was started without --merge");
+        return Err(Error::new(Code::InvalidArgument, message)
+            .hint(format!("omit --merge to resume it; {start_over}")));
+    }
+    if !is_finished && file.depends_on_replacing()? {
+        let message =
+            format!("{path}: its unfinished import merges records, as --merge and release 0.3.0 do");
+        return Err(
+            Error::new(Code::InvalidArgument, message).hint(format!("--merge resumes it; {start_over}"))
+        );
+    }
+    file.replacement.is_on = replaces;
+    file.conflicts.clear();
+    Ok(())
 }
 
 /// The transactions with entities of the last run before the selected one that has any.
@@ -208,7 +238,8 @@ pub async fn loaded_transactions(
 /// Compares the selected run, which has begun, with the database.
 async fn examine(client: &Client, arguments: &ImportArguments, file: &ImportFile) -> Result<BegunRun, Error> {
     let (database, run) = (&arguments.database, file.run);
-    let (written, is_truncated) = match begin(client, arguments, file).await? {
+    let (loaded, replaces) = start(client, arguments, file).await?;
+    let (written, is_truncated) = match loaded {
         None => (Written::Batches(arguments.batch as usize), false),
         Some(loaded) => {
             let first = mark_t(client, database, file, run, BEGUN).await?.unwrap_or_default();
@@ -222,7 +253,11 @@ async fn examine(client: &Client, arguments: &ImportArguments, file: &ImportFile
             (Written::Load(first, last, loaded), !is_whole)
         }
     };
-    Ok(BegunRun { earlier: earlier::presence(client, database, file, &written).await?, is_truncated })
+    Ok(BegunRun {
+        earlier: earlier::presence(client, database, file, &written).await?,
+        is_truncated,
+        replaces,
+    })
 }
 
 /// Whether the bulk load from t `first` to `last` has a transaction for each batch, with all records of that batch.
@@ -276,7 +311,14 @@ pub async fn open(
             client.transact_as(database, "[]", file.mark_id(database, run, mark), DEFAULT_TIMEOUT).await?;
         }
     }
-    keep_origin(client, arguments, file, selection).await
+    let Some((id, text)) = origin_of(arguments, file) else { return Ok(()) };
+    match client.transact_as(database, &text, id, DEFAULT_TIMEOUT).await {
+        // Another process may have just begun the import.
+        Err(error) if error.code() == Code::TransactionIdReused => {
+            check_mapping(client, arguments, file, selection).await
+        }
+        kept => kept.map(drop),
+    }
 }
 
 /// Begins or resumes the selected run. If it was a bulk load, returns the records that are left.
@@ -288,17 +330,27 @@ pub async fn begin(
     arguments: &ImportArguments,
     file: &ImportFile,
 ) -> Result<Option<Loaded>, Error> {
-    let (database, batch) = (&arguments.database, arguments.batch);
-    let (id, of_load) = start_of_load(database, file, batch);
-    for text in [&format!("[] ; --batch {batch}"), &of_load] {
-        match client.transact_as(database, text, id, DEFAULT_TIMEOUT).await {
+    Ok(start(client, arguments, file).await?.0)
+}
+
+/// [`begin`], which also returns whether the run replaces.
+async fn start(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &ImportFile,
+) -> Result<(Option<Loaded>, bool), Error> {
+    let (database, batch, own) = (&arguments.database, arguments.batch, file.replacement.is_on);
+    let id = file.mark_id(database, file.run, BEGUN);
+    for (replaces, is_load) in [(own, false), (own, true), (!own, false), (!own, true)] {
+        match client.transact_as(database, &first_text(batch, replaces, is_load), id, DEFAULT_TIMEOUT).await {
             Err(error) if error.code() == Code::TransactionIdReused => {}
-            Ok(_) if *text == of_load => {
+            Ok(_) if is_load => {
                 let list = documentation(client, database, file.mark_id(database, file.run, LEFT[0])).await?;
                 let left = list.iter().flat_map(|list| list.split(' ')).filter_map(|at| at.parse().ok());
-                return Ok(Some(Loaded { left: left.filter(|at| *at < file.len()).collect(), datoms: None }));
+                let loaded = Loaded { left: left.filter(|at| *at < file.len()).collect(), datoms: None };
+                return Ok((Some(loaded), replaces));
             }
-            begun => return begun.map(|_| None),
+            begun => return begun.map(|_| (None, replaces)),
         }
     }
     let message =
@@ -308,9 +360,16 @@ pub async fn begin(
                finished import, --again imports all records with any --batch"))
 }
 
+/// The data of the first transaction of a run.
+fn first_text(batch: u32, replaces: bool, is_load: bool) -> String {
+    let (mode, path) = (if replaces { " replacing" } else { "" }, if is_load { " in bulk" } else { "" });
+    format!("[] ; --batch {batch}{mode}{path}")
+}
+
 /// The id and the data of the first transaction of a bulk load.
+#[cfg(feature = "stores")]
 pub fn start_of_load(database: &str, file: &ImportFile, batch: u32) -> (TxId, String) {
-    (file.mark_id(database, file.run, BEGUN), format!("[] ; --batch {batch} in bulk"))
+    (file.mark_id(database, file.run, BEGUN), first_text(batch, file.replacement.is_on, true))
 }
 
 /// The same for its last transaction, which lists the records that it has `left`.
@@ -324,21 +383,31 @@ pub fn end_of_load(database: &str, file: &ImportFile, left: &[usize]) -> (TxId, 
     (file.mark_id(database, file.run, LEFT[0]), text)
 }
 
-/// Records the column mapping, or compares it with the recorded one. A different mapping is accepted only with
+/// The id and the data of the transaction that records the column mapping. EDN has none.
+fn origin_of(arguments: &ImportArguments, file: &ImportFile) -> Option<(TxId, String)> {
+    let text = origin(&file.plan()?.namespace, file.mark_id(&arguments.database, 0, BEGUN));
+    Some((origin_id(arguments, file), format!("[[:db/add \"annals.tx\" :db/doc {}]]", Edn::string(text))))
+}
+
+/// Compares the column mapping with the recorded one, and writes nothing. A different mapping is accepted only with
 /// `--again`, if this run was begun with it, or if it cannot create duplicates.
-async fn keep_origin(
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if it is not accepted, and any error of a request.
+pub async fn check_mapping(
     client: &Client,
     arguments: &ImportArguments,
     file: &ImportFile,
     selection: &Selection,
 ) -> Result<(), Error> {
-    let (Some(plan), database) = (file.plan(), &arguments.database) else { return Ok(()) };
-    let text = origin(&plan.namespace, file.mark_id(database, 0, BEGUN));
-    let text = format!("[[:db/add \"annals.tx\" :db/doc {}]]", Edn::string(text));
-    let kept = client.transact_as(database, &text, origin_id(arguments, file), DEFAULT_TIMEOUT).await;
-    match kept {
+    let (Some(plan), Some((id, text))) = (file.plan(), origin_of(arguments, file)) else { return Ok(()) };
+    let database = &arguments.database;
+    if client.transaction_status(database, id).await?.is_none() {
+        return Ok(());
+    }
+    match client.transact_as(database, &text, id, DEFAULT_TIMEOUT).await {
         Err(error) if error.code() == Code::TransactionIdReused => {}
-        kept => return kept.map(drop),
+        replayed => return replayed.map(drop),
     }
     if arguments.again
         || selection.starts_over()
@@ -347,12 +416,13 @@ async fn keep_origin(
     {
         return Ok(());
     }
-    // Another process may have just begun the import.
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let first = first_namespace(client, arguments, file).await?;
     let hint = match first.filter(|first| *first != plan.namespace) {
         Some(first) => format!("--namespace {} resumes it, --again starts over", word(&first)),
-        None => "--again imports all records, including those that were already imported".to_owned(),
+        None => "--again imports all records, including those that were already imported; if release 0.3.0 started it, \
+                 finish it with that release"
+            .to_owned(),
     };
     let path = file.path.display();
     let message = format!("{path}: its import was started with a different column mapping");
@@ -396,7 +466,8 @@ pub async fn documentation(client: &Client, database: &str, id: TxId) -> Result<
 
 /// True if importing the file repeatedly creates no duplicates.
 async fn is_repeatable(client: &Client, database: &str, file: &ImportFile) -> Result<bool, Error> {
-    let known = schema::known(client, database).await?;
+    let mut known = schema::known(client, database).await?;
+    known.declare(file.plan().map_or(&[], |plan| &plan.declared));
     Ok(file.is_repeatable(&known.idents(|attribute| attribute.unique == Some(Unique::Identity))))
 }
 

@@ -20,9 +20,10 @@ use indicatif::ProgressBar;
 use super::earlier::line_attempt_id;
 use super::effect::Effect;
 use super::file::ImportFile;
-use super::plan::{Batch, Line};
+use super::plan::{Batch, Line, Mode};
 use super::presence::is_marker;
 use super::rejections::Rejections;
+use super::replacement::{self, replacing};
 use super::stages::{Stage, UNKNOWN_ID, name_of};
 
 /// How long to wait for the next outcome, retries included.
@@ -172,7 +173,7 @@ impl<'a> Sender<'a> {
     /// Rejected lines are reported and counted.
     pub async fn batch(&mut self, batch: Batch) -> Result<(), Error> {
         let batch = Arc::new(batch);
-        let mut is_split = batch.is_split;
+        let mut is_split = batch.is_split || (batch.has(Mode::Replaces) && batch.has(Mode::Merges));
         if !is_split && self.file.schema.splits(&batch) {
             is_split = !self.committed(self.id_of(&batch)).await?;
         } else if !is_split && batch.may_differ() {
@@ -230,7 +231,7 @@ impl<'a> Sender<'a> {
     }
 
     fn transaction(&self, work: &Work) -> (TxId, String) {
-        match work {
+        let (id, text) = match work {
             Work::Whole(batch) => {
                 let lines =
                     batch.lines.iter().map(|line| line.text.clone() + &self.file.revivals(&line.text));
@@ -243,7 +244,11 @@ impl<'a> Sender<'a> {
                 let id = line_attempt_id(first_id, self.used_ids.get(&line.at).copied().unwrap_or(0));
                 (id, format!("[{}{}]", line.text, self.file.revivals(&line.text)))
             }
-        }
+        };
+        (
+            id,
+            if work.lines().iter().any(|line| line.mode == Mode::Replaces) { replacing(&text) } else { text },
+        )
     }
 
     fn id_of(&self, batch: &Batch) -> TxId {
@@ -328,6 +333,7 @@ impl<'a> Sender<'a> {
 
     /// Requeues a rejected batch line by line, followed by everything that was sent after it.
     async fn rejected_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
+        replacement::unsupported(&error).map_or(Ok(()), Err)?;
         let is_known = is_committed_otherwise(&error);
         let is_skipped = is_known && self.is_committed_with_lost_ids(&work).await?;
         let continues = match &work {

@@ -5,6 +5,7 @@
 //! that are committed. With another digest it gets another range, and stops if its attributes have values already.
 //! A claim whose rows are all gone, as after a revert, is passed over.
 
+mod description;
 mod suspension;
 
 use std::ops::Range;
@@ -15,8 +16,6 @@ use annals_edn::counted;
 use annals_edn::{Code, Edn, Error};
 use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
 use annals_wire::v1;
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use tokio::sync::mpsc;
 
 use super::bulk::Target;
@@ -32,6 +31,7 @@ use crate::options::ImportArguments;
 use crate::report::Progress;
 use crate::report::{confirm, line, note};
 use crate::schema::migration::current;
+use description::{check_constraints, describe};
 
 /// The ranges are in the upper half of partition 0, far from the ids that applications choose.
 const FIRST_ID: i64 = 1 << 41;
@@ -43,6 +43,8 @@ const AHEAD: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// The number of definitions in one transaction.
 const DEFINITIONS: usize = 2000;
+/// The number of specs that one transaction enforces. Each has a datom per column.
+const SPECS: usize = 50;
 /// The id of the first batch after a truncated bulk load, whose first transaction has the usual one.
 const FIRST_BATCH_AFTER_LOAD: &str = "batch 0 after a load";
 /// The id of the transaction that turns off the foreign keys of an earlier import.
@@ -69,14 +71,18 @@ pub async fn run(
     let (started, database) = (Instant::now(), arguments.database.as_str());
     let exists = exists(client, database).await?;
     let target = Target::find(client, options, database).await;
-    let import = survey(arguments, source, target.is_ok() && !arguments.dry_run).await?;
+    let mut import = survey(arguments, source, target.is_ok() && !arguments.dry_run).await?;
     let report = |text: String| {
         line(text).map_err(|error| Error::new(Code::Storage, format!("standard output: {error}")))
     };
+    let description = describe(&import, arguments.zone.unwrap_or_default());
     if arguments.dry_run {
-        report(describe(&import))?;
+        report(description)?;
     } else {
-        note(describe(&import));
+        note(description);
+    }
+    if !arguments.foreign_keys && !arguments.no_constraints {
+        check_constraints(import.plan())?;
     }
     let mut run = Run {
         client,
@@ -86,9 +92,9 @@ pub async fn run(
         batch_rows: arguments.batch,
         emptied_range: None,
     };
-    let is_resumed = exists && run.select_range(import.plan()).await?;
+    let is_resumed = exists && run.select_any_range(&mut import, arguments).await?;
     if is_resumed && run.is_committed(run.id("verified")).await? {
-        let (summary, datoms) = run.repeat(import, arguments.dry_run).await?;
+        let (summary, datoms) = run.repeat(import, arguments).await?;
         return report(summary).map(|()| datoms);
     }
     let committed = if is_resumed { run.committed_batches().await? } else { 0 };
@@ -116,7 +122,7 @@ pub async fn run(
         suspension::suspend(&Reader::latest(client, database), &idents, run.id(SUSPENSION)).await?;
     }
     let (import, datoms) = run.copy(import, path, committed).await?;
-    let datoms = datoms + run.check_references(import.plan()).await?;
+    let datoms = datoms + run.enforce(import.plan()).await?;
     let seconds = started.elapsed().as_secs_f64();
     report(format!(
         "{rows} of {tables} in {seconds:.1} s; counts and checksums match the source{exceptions}"
@@ -154,7 +160,8 @@ async fn survey(arguments: &ImportArguments, source: Database, spools: bool) -> 
     options.tables.clone_from(&arguments.tables);
     options.excluded.clone_from(&arguments.excluded);
     options.types.clone_from(&arguments.types);
-    options.checks_foreign_keys = arguments.foreign_keys;
+    options.omits_constraints = arguments.no_constraints;
+    options.zone = arguments.zone.unwrap_or_default();
     options.has_raised_limits = arguments.large_values;
     let progress = Progress::start(None, "{msg} {pos} rows{pace}", "examining".to_owned());
     let (bar, mut rows) = (progress.clone(), 0_u64);
@@ -171,21 +178,6 @@ async fn survey(arguments: &ImportArguments, source: Database, spools: bool) -> 
 
 fn joined<T>(outcome: Result<Result<T, Error>, tokio::task::JoinError>) -> Result<T, Error> {
     outcome.map_err(|error| Error::new(Code::Internal, error.to_string()))?
-}
-
-fn describe(import: &Import) -> String {
-    let (plan, mut table) = (import.plan(), Table::new());
-    table.load_style(NOTHING).set_header(["table", "rows", "column", "attribute", "type"]);
-    for of_table in &plan.tables {
-        let mut start = [of_table.name.clone(), of_table.rows.to_string()];
-        for attribute in &of_table.attributes {
-            let rest = [attribute.columns.clone(), attribute.ident.to_string(), attribute.summary()];
-            table.add_row(std::mem::take(&mut start).into_iter().chain(rest));
-        }
-    }
-    let warnings: String = plan.warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
-    let (tables, rows) = (counted(plan.tables.len(), "table"), counted(import.rows(), "row"));
-    format!("{}: {tables}, {rows}\n{}{warnings}", import.name(), table.trim_fmt())
 }
 
 fn attributes(plan: &Plan) -> impl Iterator<Item = &Attribute> {
@@ -218,6 +210,26 @@ impl Run<'_> {
         let doc = format!("SQL import {} in batches of {}", self.digest, self.batch_rows);
         let tx_data = format!("[[:db/add \"annals.tx\" :db/doc \"{doc}\"]]");
         self.client.transact_as(self.database, &tx_data, self.id("claim"), DEFAULT_TIMEOUT).await.map(drop)
+    }
+
+    /// As [`Run::select_range`]. With `--foreign-keys`, it also finds a finished import whose attributes are those of release
+    /// 0.3.0, or of `--no-constraints`.
+    async fn select_any_range(
+        &mut self,
+        import: &mut Import,
+        arguments: &ImportArguments,
+    ) -> Result<bool, Error> {
+        let error = match self.select_range(import.plan()).await {
+            Err(error) if error.code() == Code::InvalidArgument && arguments.foreign_keys => error,
+            selected => return selected,
+        };
+        import.use_earlier_attributes();
+        self.digest = import.digest();
+        if self.find_range().await? && self.is_committed(self.id("verified")).await? {
+            Ok(true)
+        } else {
+            Err(error)
+        }
     }
 
     /// As [`Run::find_range`], and checks that a new run is possible. If it is not, a finished run is selected although its
@@ -289,16 +301,27 @@ impl Run<'_> {
         Ok(self.is_committed(id).await? && presence::is_marker(self.client, self.database, id).await?)
     }
 
-    /// Compares a finished import with the source. Returns the summary, and the number of datoms that it has committed.
-    async fn repeat(&self, import: Import, is_dry_run: bool) -> Result<(String, u64), Error> {
+    /// Compares a finished import with the source, and adds the constraints that it does not have. Returns the summary, and
+    /// the number of datoms that it has committed.
+    async fn repeat(&self, import: Import, arguments: &ImportArguments) -> Result<(String, u64), Error> {
         let (import, checksums, _) = self.load(import, None).await?;
         let state = match self.difference(&import, &checksums).await? {
-            None => "has these rows from an earlier import".to_owned(),
-            Some(difference) => format!("has changed since these rows were imported: {difference}"),
+            None => format!("{} has these rows from an earlier import", self.database),
+            Some(difference) => {
+                let state =
+                    format!("{} has changed since these rows were imported: {difference}", self.database);
+                if !arguments.foreign_keys {
+                    return Err(Error::new(Code::InvalidArgument, state).hint(
+                        "nothing was written; import into a new database, or specify --foreign-keys to add only the \
+                         constraints",
+                    ));
+                }
+                state
+            }
         };
-        let datoms = if is_dry_run { 0 } else { self.check_references(import.plan()).await? };
-        let outcome = if datoms > 0 { "its foreign keys are now enforced" } else { "nothing was written" };
-        Ok((format!("{} {state}; {outcome}", self.database), datoms))
+        let datoms = if arguments.dry_run { 0 } else { self.enforce(import.plan()).await? };
+        let outcome = if datoms > 0 { "its constraints are now enforced" } else { "nothing was written" };
+        Ok((format!("{state}; {outcome}"), datoms))
     }
 
     /// The rows must neither duplicate existing entities nor overwrite them.
@@ -370,6 +393,23 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Enforces `NOT NULL` and the foreign keys of the imported rows, unless an earlier run has. Returns the number of datoms.
+    async fn enforce(&self, plan: &Plan) -> Result<u64, Error> {
+        let verified = self.client.transaction_status(self.database, self.id("verified")).await?;
+        let mut datoms = 0;
+        for (number, forms) in annals_sql::required_rules(plan).chunks(SPECS).enumerate() {
+            let id = self.id(&format!("required {number}"));
+            if !self.is_committed(id).await? {
+                // The survey has checked the rows as they were verified, so the writer checks only later changes.
+                let forms = String::from_iter(forms.iter().map(Edn::to_string));
+                let tx_data = format!("[{forms}[:db/checked {}]]", verified.unwrap_or_default());
+                let report = self.client.transact_as(self.database, &tx_data, id, TIMEOUT).await;
+                datoms += report.map_err(Error::without_span)?.datom_count;
+            }
+        }
+        Ok(datoms + self.check_references(plan).await?)
     }
 
     /// Adds the rules of the foreign keys, unless an earlier run has. They come last, because rows arrive in any order.

@@ -100,7 +100,10 @@ impl Stage {
         let (own, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, value)| {
             key.as_keyword().is_some_and(|key| key.as_str() == ID) && name_in(value).is_some()
         });
-        let (links, plain): (Vec<_>, Vec<_>) = others.into_iter().partition(|(_, value)| has_name(value));
+        // The key may be a link, and only an entity that is identified can lose values.
+        let has_links = others.iter().any(|(_, value)| has_name(value));
+        let (links, plain): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|(_, value)| has_name(value) || (has_links && value.is_nil()));
         let is_deferred = |(key, _): &(Edn, Edn)| {
             defers && key.as_keyword().is_some_and(|key| members.deferrable.contains(key))
         };

@@ -36,6 +36,8 @@ pub struct Survey {
     pub is_entity: Vec<bool>,
     /// For each record that repeats a key, the first record with that key.
     pub firsts: HashMap<usize, usize>,
+    /// A nested map has a key and more, or a record has a lookup ref as its id.
+    pub has_indirect_keys: bool,
     /// The keys that identify existing entities, as the file names them.
     pub updated_by: HashSet<Keyword>,
     /// The keys of records that references also name.
@@ -183,6 +185,7 @@ impl<'a> Scan<'a> {
     fn record(&mut self, at: usize, form: Edn) {
         let keys = self.entity(at, &form);
         self.survey.is_entity[at] = true;
+        self.survey.has_indirect_keys |= form.get(ID).and_then(lookup_ref).is_some();
         if self.first.is_some() && entries(&form).all(|(key, _)| !key.as_str().starts_with("db")) {
             self.survey.schema.add_data();
             return self.identify(at, keys);
@@ -294,7 +297,8 @@ impl<'a> Scan<'a> {
             }
             Node::Map(_) => {
                 value.get(ID).into_iter().for_each(|id| self.reference(at, ident, id));
-                self.entity(at, value);
+                let has_key = !self.entity(at, value).is_empty();
+                self.survey.has_indirect_keys |= has_key && value.as_map().is_some_and(|it| it.len() > 1);
             }
             Node::List(_) | Node::Vector(_) if lookup_ref(value).is_some() => {}
             Node::List(items) | Node::Vector(items) | Node::Set(items) => {

@@ -26,7 +26,8 @@ pub(super) struct Mapper<'a> {
 }
 
 impl Mapper<'_> {
-    pub fn map(mut self) {
+    /// With `is_exact`, a column that loses digits or an order keeps its text too.
+    pub fn map(mut self, is_exact: bool) {
         let Selected { table, links, .. } = self.selected;
         for (at, column) in table.columns.iter().enumerate() {
             if self.replacement(at).is_none() {
@@ -42,6 +43,11 @@ impl Mapper<'_> {
             .filter(|index| seen.insert(&index.columns))
             .for_each(|index| self.add_index(index));
         self.add_spec();
+        for at in 0..table.columns.len() {
+            if is_exact && self.survey.columns[at].needs_exact_text() && self.replacement(at).is_none() {
+                self.exact_attribute_of(at);
+            }
+        }
     }
 
     fn add(&mut self, names: &[&str], columns: &[usize], origin: Origin) -> &mut Attribute {
@@ -96,16 +102,23 @@ impl Mapper<'_> {
         if self.replacement(column).is_some() || values.can_be_key() {
             return plain;
         }
-        let origin = Origin::Exact(column, values.form().scalar == Scalar::Any);
-        self.plan.attributes.iter().position(|attribute| attribute.origin == origin).unwrap_or_else(|| {
-            let name = format!("{}-exact", self.plan.attributes[plain].ident.name());
-            let table = self.plan.name.clone();
-            let exact = self.add(&[&name], &[column], origin);
-            let warning = format!(
-                "{table}.{}: its key uses {}, which has the text of each value",
-                exact.columns, exact.ident
-            );
+        let count = self.plan.attributes.len();
+        let position = self.exact_attribute_of(column);
+        if let Some(Attribute { columns, ident, .. }) = self.plan.attributes.get(count) {
+            let table = &self.plan.name;
+            let warning =
+                format!("{table}.{columns}: its key uses {ident}, which has the text of each value");
             self.differences.warnings.push(warning);
+        }
+        position
+    }
+
+    /// The position of the attribute with the text of a column, which is added if necessary.
+    fn exact_attribute_of(&mut self, column: usize) -> usize {
+        let origin = Origin::Exact(column, self.survey.columns[column].form().scalar == Scalar::Any);
+        self.plan.attributes.iter().position(|attribute| attribute.origin == origin).unwrap_or_else(|| {
+            let name = format!("{}-exact", self.plan.attributes[self.attribute_of(column)].ident.name());
+            self.add(&[&name], &[column], origin);
             self.plan.attributes.len() - 1
         })
     }
@@ -168,7 +181,8 @@ impl Mapper<'_> {
     /// An empty array has no value, so an array is never required.
     fn add_spec(&mut self) {
         let table = &self.selected.table;
-        let required = (0..table.columns.len()).filter(|at| table.columns[*at].is_required);
+        let required = (0..table.columns.len())
+            .filter(|at| table.columns[*at].is_required && self.survey.columns[*at].nulls == 0);
         let required =
             required.map(|at| &self.plan.attributes[self.attribute_of(at)]).filter(|it| !it.is_many);
         let required: Vec<Edn> = required.map(|attribute| Edn::keyword(attribute.ident.as_str())).collect();

@@ -6,7 +6,7 @@ use annals_edn::counted;
 
 use super::differences::Difference::{Changed, OmittedData, OmittedRule};
 use super::differences::Differences;
-use super::{Origin, TablePlan};
+use super::{Attribute, Origin, TablePlan};
 use crate::catalog::{Column, Omitted, SEQUENCES};
 use crate::options::Options;
 use crate::selection::Selected;
@@ -27,7 +27,12 @@ pub(super) fn of_table(
         let label = format!("{name}.{}", attribute.columns);
         match attribute.origin {
             Origin::Column(at, _) => {
-                let losses = of_column(&label, &table.columns[at], &survey.columns[at]);
+                let (column, values) = (&table.columns[at], &survey.columns[at]);
+                let exact = plan.attributes.iter().find(|it| matches!(it.origin, Origin::Exact(of, _) if of == at));
+                let exact = exact.filter(|_| values.needs_exact_text());
+                let kept = |it: &Attribute| format!("{label}: {} has {}; {} has the text of each value", attribute.ident, what_is_kept(values), it.ident);
+                differences.warnings.extend(exact.map(kept));
+                let losses = of_column(&label, column, values, exact.is_some());
                 losses.iter().for_each(|loss| differences.add(Changed, &label, loss));
             }
             Origin::Link(at, ref target) if survey.orphans[at] > 0 => differences.add(Changed, &label, &format!(
@@ -48,8 +53,13 @@ pub(super) fn of_table(
         .for_each(|what| differences.add_rule(name, format!("{name}: not carried over: {what}")));
 }
 
-fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
-    let (form, inexact) = (values.form(), values.inexact());
+fn what_is_kept(values: &Values) -> &'static str {
+    if values.form().is_array { "a set" } else { "an instant in milliseconds" }
+}
+
+/// What the values of a column lose. If it `has_text` in a second attribute, they keep their digits and their order.
+fn of_column(label: &str, column: &Column, values: &Values, has_text: bool) -> Vec<String> {
+    let (form, inexact) = (values.form(), if has_text { 0 } else { values.inexact() });
     let (value_type, rows) = (form.scalar.value_type(), counted(inexact, "row"));
     let keep = format!("--type {label}=string keeps them");
     let mut losses = column.caveats.clone();
@@ -85,7 +95,7 @@ fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
         Type::Double => Some(format!("the number is rounded in {rows}")),
         _ => Some(format!("a number or blob becomes a string in {rows}")),
     });
-    if form.is_array && values.empty_arrays > 0 {
+    if form.is_array && values.empty_arrays > 0 && !has_text {
         losses.push(format!(
             "an empty array is no value, like NULL, in {}",
             counted(values.empty_arrays, "row")
@@ -101,17 +111,17 @@ pub(super) fn of_database(
     differences: &mut Differences,
 ) {
     let any = |test: fn(&Column) -> bool| selection.iter().flat_map(|it| &it.table.columns).any(test);
-    let omits_foreign_keys = !options.checks_foreign_keys && selection.iter().any(|it| !it.links.is_empty());
+    let omits = options.omits_constraints;
     let rules = [
-        (any(|column| column.is_required), "NOT NULL"),
+        (omits && any(|column| column.is_required), "NOT NULL"),
+        (!omits && any(|column| column.is_required && column.forms[0].is_array), "NOT NULL of arrays"),
         (any(|column| column.is_limited), "limits of length and precision"),
         (any(|column| column.has_default), "defaults, sequences and generated columns"),
-        (omits_foreign_keys, "foreign key checks and ON DELETE"),
+        (omits && selection.iter().any(|it| !it.links.is_empty()), "foreign key checks and ON DELETE"),
     ];
     let rules: Vec<&str> = rules.into_iter().filter(|(is_used, _)| *is_used).map(|(_, rule)| rule).collect();
     if !rules.is_empty() {
-        let offer = if omits_foreign_keys { ", which --foreign-keys applies" } else { "" };
-        differences.warnings.push(format!("not applied to later writes: {}{offer}", rules.join("; ")));
+        differences.warnings.push(format!("not applied to later writes: {}", rules.join("; ")));
     }
     rules.into_iter().for_each(|rule| differences.name(OmittedRule, rule.to_owned()));
     for Omitted { heading, names } in omitted {

@@ -11,8 +11,7 @@ pub(super) fn column(declared: &str, base: &str, is_array: bool) -> Column {
         "int2" | "int4" | "int8" | "oid" => (Scalar::Long, ""),
         "float4" | "float8" => (Scalar::Double, ""),
         "numeric" | "money" => (Scalar::Bigdec, ""),
-        "date" | "timestamptz" => (Scalar::Instant, ""),
-        "timestamp" => (Scalar::Instant, "times without a time zone are read as UTC"),
+        "date" | "timestamp" | "timestamptz" => (Scalar::Instant, ""),
         "uuid" => (Scalar::Uuid, ""),
         "bytea" => (Scalar::Bytes, ""),
         "text" | "varchar" | "name" | "char" => (Scalar::Text, ""),
@@ -43,5 +42,5 @@ pub(super) fn column(declared: &str, base: &str, is_array: bool) -> Column {
 }
 
 pub(super) fn form(scalar: Scalar, is_array: bool) -> Form {
-    Form { scalar, is_array, parses_text: true, is_chosen: false }
+    Form { scalar, is_array, parses_text: true, is_chosen: false, zone: Default::default() }
 }

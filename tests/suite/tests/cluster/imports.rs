@@ -1,5 +1,6 @@
 //! Transaction streams and the imports that use them, with rejections midway and crashes of the client or server.
 
+mod replacing;
 mod reruns;
 
 use std::collections::BTreeMap;
@@ -117,7 +118,7 @@ async fn refused_batches_go_line_by_line_in_the_order_of_the_file() {
     };
     let file = folder.write("items.edn", (0..2_000).map(line).collect::<String>());
     for (run, summary) in [(0, "1998 lines"), (1, "1998 lines already imported")] {
-        let ended = folder.run(&arguments(&file, 20), "");
+        let ended = folder.run(&[&arguments(&file, 20)[..], &["--merge".into()]].concat(), "");
         assert_eq!(ended.status.code(), Some(12), "{}", errors(&ended));
         let said = printed(&ended);
         assert!(said.contains(summary) && said.contains("2 bad lines"), "run {run}: {said}");

@@ -75,7 +75,7 @@ fn what_sqlite_allows_is_kept_apart_and_reported() {
         "log: no entity is created for 1 row",
         "not tables: recent",
     ];
-    assert_mentions(&import(&folder, "odd", &source, &[]), &warnings);
+    assert_mentions(&import(&folder, "odd", &source, &["--foreign-keys"]), &warnings);
     let query = |query| one_line(&folder.ok(&["query", "odd", query]));
     assert_eq!(query("[:find (count ?e) . :where [?e :mixed/rowid]]"), "3");
     assert_eq!(query("[:find (count ?e) . :where [?e :log/a]]"), "2");
@@ -86,7 +86,8 @@ fn what_sqlite_allows_is_kept_apart_and_reported() {
     folder.fails("import other odd.sqlite --table dbb", "did you mean db?");
     folder.fails("import other odd.sqlite --type mixed.code=long", "which does not fit the type long");
     folder.fails("import other odd.sqlite --key id", "--key does not apply");
-    folder.fails("import other odd.sqlite", "needs confirmation");
+    folder.fails("import other odd.sqlite --yes", "mixed.code refers to no row of db in 1 row (first: gone)");
+    folder.fails("import other odd.sqlite --no-constraints", "needs confirmation");
     assert_mentions(
         &folder.ok("import other odd.sqlite --dry-run --exclude db"),
         &["to db, which is not among the tables"],
@@ -111,8 +112,8 @@ fn the_types_of_postgresql_are_converted_or_reported() {
              ('2026-01-01 00:00:00.000002+00', 2, '{}', NULL, NULL, 'glad', '', NULL, NULL, '-0', '2026-01-01', 'y');"#,
     );
     let warnings = [
-        "microseconds are lost in 2 rows",
-        "tags: order and repeated values are lost in 1 row",
+        ":sales.event/at-exact has the text of each value",
+        ":sales.event/tags-exact has the text of each value",
         "grid: declared as integer[], but imported as string",
         "doc: JSON is stored as a string",
         "the constraint CHECK ((VALUE > 0)) of n",
@@ -125,6 +126,7 @@ fn the_types_of_postgresql_are_converted_or_reported() {
     let values = [
         "at #inst \"2026-01-01T00:00:00.000-00:00\"",
         r#"tags ["a\t\"\\" "b"]"#,
+        r#"tags-exact "{b,\"a\t\\\"\\\\\",b}""#,
         "raw #bytes \"AP8=\"",
         "cost 1.50M",
         "big 123456789012345678901234567890.10M",

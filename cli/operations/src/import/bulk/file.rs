@@ -12,6 +12,7 @@ use super::{Load, Target, declined, finish};
 use crate::import::file::{Entities, ImportFile};
 use crate::import::loaded::{Loaded, batches_of_load};
 use crate::import::parallel::in_order;
+use crate::import::replacement::REPLACE;
 use crate::import::runs;
 use crate::import::stages::has_name;
 use crate::report::Progress;
@@ -110,19 +111,25 @@ impl Records<'_> {
                 _ => part.left.push((at, None)),
             }
         }
-        let tx_data = Edn::vector(forms);
+        let tx_data = self.transaction(forms);
         if let Ok(body) = self.evaluator.evaluate(db, &tx_data)? {
             part.bodies.extend((!indexes.is_empty()).then_some(body));
             return Ok(part);
         }
         for (at, form) in indexes.into_iter().zip(tx_data.as_vector().unwrap_or_default()) {
-            match self.evaluator.evaluate(db, &Edn::vector(vec![form.clone()]))? {
+            match self.evaluator.evaluate(db, &self.transaction(vec![form.clone()]))? {
                 Ok(body) => part.bodies.push(body),
                 Err(error) => part.left.push((at, Some(error.code()))),
             }
         }
         part.left.sort_unstable_by_key(|(at, _)| *at);
         Ok(part)
+    }
+
+    /// The records are new, but a nested map may identify an existing entity. If it replaces a value, the load is declined.
+    fn transaction(&self, mut forms: Vec<Edn>) -> Edn {
+        forms.extend(self.file.replacement.is_on.then(|| Edn::vector(vec![Edn::keyword(REPLACE)])));
+        Edn::vector(forms)
     }
 
     /// False for a final constraint, and for a record that is reported as skipped.
@@ -136,7 +143,7 @@ impl Records<'_> {
         let mut entities = self.file.entities(false);
         for (at, code) in left.iter().filter(|(_, code)| code.is_some()) {
             let outcome =
-                self.evaluator.evaluate(loaded, &Edn::vector(Vec::from_iter(entities.read(*at)?)))?;
+                self.evaluator.evaluate(loaded, &self.transaction(Vec::from_iter(entities.read(*at)?)))?;
             if outcome.err().map(|error| error.code()) != *code {
                 return Err(self.declined(*at, "depends on other records"));
             }

@@ -9,6 +9,7 @@ use annals_edn::{Edn, Error, Keyword, Node};
 use annals_files::plan::ID;
 use rustc_hash::FxHashMap;
 
+use crate::import::effect::entries;
 use crate::import::file::ImportFile;
 use crate::import::stages::{name_in, name_of};
 
@@ -52,19 +53,15 @@ impl Links {
     }
 
     fn register(&mut self, at: usize, form: &Edn, linked: &HashSet<Keyword>, db: &Db) {
-        let entries = form
-            .as_map()
-            .unwrap_or_default()
-            .iter()
-            .filter_map(|(key, value)| Some((key.as_keyword()?, value)));
-        let has_facts = entries.clone().any(|(key, value)| {
+        let entries = Vec::from_iter(entries(form));
+        let has_facts = entries.iter().any(|(key, value)| {
             key.as_str() != ID && value.as_seq().or(value.as_set()).is_none_or(|values| !values.is_empty())
         });
         let is_key = |(key, value): &(&Keyword, &Edn)| match key.as_str() {
             ID => name_in(value).is_some(),
             _ => linked.contains(*key),
         };
-        let mut keys = entries.filter(is_key).peekable();
+        let mut keys = entries.into_iter().filter(is_key).peekable();
         if keys.peek().is_none() || !has_facts {
             return;
         }

@@ -2,14 +2,17 @@
 //! database can continue with the transactions that it does not have yet.
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Read, TxId};
-use annals_edn::{Code, Error, Node, read_one};
+use annals_edn::{Code, Edn, Error, Node, read_one};
+use annals_files::spelling::Zone;
 
 use super::file::{DatedFile, time_of};
 use crate::clock::time;
 use crate::export::history::flexibility;
+use crate::export::schema;
 use crate::failure::Failure;
 use crate::forms::Form;
 use crate::history::log::{TX_BASE, TX_INSTANT};
+use crate::import::digits::Digits;
 use crate::import::presence::{CommittedRange, Presence};
 use crate::shell::word;
 
@@ -42,9 +45,21 @@ pub async fn check(client: &Client, database: &str, file: &DatedFile) -> Result<
     let basis = client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let mut transactions = file.transactions()?;
     let (mut position, mut window, mut previous) = (Position::default(), Vec::new(), None);
+    let mut schema = schema::known(client, database).await?;
+    let mut digits = Digits::of(&schema, Zone::default());
     for transaction in transactions.by_ref() {
         let (id, form) = transaction?;
-        let instant = check_time(&file.name, &form, previous.as_ref())?;
+        let mut tx_data = read_one(form.text()).map_err(|error| form.failure(error))?;
+        let instant = check_time(&file.name, (&form, &tx_data), previous.as_ref())?;
+        if form.text().contains("db.type/float") {
+            schema.declare(tx_data.as_seq().unwrap_or_default());
+            digits = Digits::of(&schema, Zone::default());
+        }
+        if let Err(error) = digits.check(&mut tx_data, form.text())
+            && client.transaction_status(database, id).await?.is_none()
+        {
+            return Err(form.failure(error));
+        }
         position.count += 1;
         window.push((id, instant));
         if window.len() == WINDOW {
@@ -101,10 +116,9 @@ impl Position {
 /// The time of a transaction, which must not be before that of the `previous` one.
 fn check_time(
     name: &str,
-    form: &Form,
+    (form, tx_data): (&Form, &Edn),
     previous: Option<&(Option<i64>, Form)>,
 ) -> Result<Option<i64>, Failure> {
-    let tx_data = read_one(form.text()).map_err(|error| form.failure(error))?;
     let Some(value) = time_of(tx_data.as_seq().unwrap_or_default()) else { return Ok(None) };
     let Node::Instant(instant) = value.node else {
         let error =

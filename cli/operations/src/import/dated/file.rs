@@ -111,7 +111,7 @@ fn starts_like_edn(text: &str) -> bool {
     let is_skipped = |it: char| it.is_whitespace() || matches!(it, ',' | '[' | '(' | ']' | '\u{feff}');
     let mut rest = text.trim_start_matches(is_skipped);
     while rest.starts_with(';') {
-        rest = rest.split_once('\n').map_or("", |(_, rest)| rest).trim_start_matches(is_skipped);
+        rest = rest.split_once(['\n', '\r']).map_or("", |(_, rest)| rest).trim_start_matches(is_skipped);
     }
     // A call of a function begins with a symbol, but within two brackets.
     let is_nested = text[..text.len() - rest.len()].matches(['[', '(']).count() > 1;

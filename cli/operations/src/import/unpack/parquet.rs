@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use annals_edn::widened;
 use annals_edn::{Code, Edn, Error};
@@ -15,8 +16,9 @@ use bigdecimal::num_bigint::BigInt;
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::file::serialized_reader::ReadOptionsBuilder;
 use parquet::record::{Field, Row};
-use parquet::schema::types::Type;
+use parquet::schema::types::{SchemaDescriptor, Type};
 use serde::Serializer;
 use serde_json::Value;
 
@@ -24,6 +26,8 @@ use super::{Unpacked, check_size};
 use crate::import::parallel::in_order;
 
 const DAY_MS: i64 = 86_400_000;
+/// The start of 1970 as a Julian day.
+const JULIAN_EPOCH: i64 = 2_440_588;
 const SECOND_NS: i64 = 1_000_000_000;
 
 /// A column, or a member of a struct.
@@ -34,15 +38,19 @@ struct Column {
     shape: Shape,
     /// It is a map or a list of lists, which becomes JSON in a string.
     is_json: bool,
-    has_values: AtomicBool,
-    has_null_elements: AtomicBool,
 }
 
 /// What the row reader does not tell about a value. That of a list is that of its elements.
 enum Shape {
     Plain,
     Uuid,
-    TimestampNanos,
+    /// A timestamp that is not adjusted to UTC.
+    LocalTimestamp,
+    TimestampNanos {
+        is_local: bool,
+    },
+    /// A timestamp of the type `INT96`, as its bytes.
+    Int96,
     TimeNanos,
     /// The members of a struct, or the key and the value of a map.
     Group(Vec<Column>),
@@ -69,8 +77,14 @@ fn without_panic<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error>
 
 fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
     let failed = |error: ParquetError| unreadable(&error.to_string());
-    let reader = SerializedFileReader::new(bytes).map_err(failed)?;
-    let columns = columns(reader.metadata().file_metadata().schema(), &mut file.notes)?;
+    let mut reader = SerializedFileReader::new(bytes.clone()).map_err(failed)?;
+    let schema = reader.metadata().file_metadata().schema_descr_ptr();
+    let columns = columns(schema.root_schema(), &mut file.notes)?;
+    if schema.columns().iter().any(|column| column.physical_type() == Physical::INT96) {
+        let schema = SchemaDescriptor::new(Arc::new(with_int96_as_bytes(schema.root_schema())));
+        let options = ReadOptionsBuilder::new().with_parquet_schema(Arc::new(schema)).build();
+        reader = SerializedFileReader::new_with_options(bytes, options).map_err(failed)?;
+    }
     let partition = partition(&columns, file);
     let size = AtomicUsize::new(0);
     let lines = |group: usize| {
@@ -94,26 +108,22 @@ fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
     let mut text = Spool::default();
     in_order(reader.num_row_groups(), worker, |lines| lines.map(|lines| text.push(&lines)))?;
     file.bytes = text.finish()?;
-    note_nulls(&columns, &mut file.notes);
     Ok(())
 }
 
-/// Reports what the records do not show, because they omit nulls.
-fn note_nulls(columns: &[Column], notes: &mut Vec<String>) {
-    for Column { name, shape, is_json, has_values, has_null_elements, .. } in columns {
-        match shape {
-            _ if !has_values.load(Relaxed) => {
-                notes.push(format!("the column {name:?} has no values, and is skipped"))
-            }
-            Shape::Group(members) if !is_json => note_nulls(members, notes),
-            _ => {}
+/// The row reader truncates an `INT96` to milliseconds. Twelve bytes have the same encodings.
+fn with_int96_as_bytes(field: &Type) -> Type {
+    let mut field = field.clone();
+    match &mut field {
+        Type::PrimitiveType { physical_type: physical @ Physical::INT96, type_length, .. } => {
+            (*physical, *type_length) = (Physical::FIXED_LEN_BYTE_ARRAY, 12);
         }
-        notes.extend(
-            has_null_elements
-                .load(Relaxed)
-                .then(|| format!("the column {name:?} has nulls in lists, which are skipped")),
-        );
+        Type::PrimitiveType { .. } => {}
+        Type::GroupType { fields, .. } => {
+            fields.iter_mut().for_each(|it| *it = Arc::new(with_int96_as_bytes(it)))
+        }
     }
+    field
 }
 
 /// The entries that every record gets from the directories. They are strings, because one file does not show all values.
@@ -174,14 +184,7 @@ fn column(field: &Type, notes: &mut Vec<String>) -> Result<Column, Error> {
             (format!("{name}:{value_type}{many}"), shape, false)
         }
     };
-    Ok(Column {
-        name,
-        key,
-        shape,
-        is_json,
-        has_values: AtomicBool::new(false),
-        has_null_elements: AtomicBool::new(false),
-    })
+    Ok(Column { name, key, shape, is_json })
 }
 
 /// What the values of `field` lose or become, or the kind of a type that cannot be imported. A type that is not listed here is
@@ -200,9 +203,8 @@ fn caveat(field: &Type) -> Result<Option<&'static str>, &'static str> {
         (Some(L::Time(_)), _) | (_, C::TIME_MILLIS | C::TIME_MICROS) => {
             "has times of day, which are stored as strings"
         }
-        (Some(L::Timestamp(it)), _) if !it.is_adjusted_to_u_t_c => "has no time zone, and is read as UTC",
         (None, _) if field.is_primitive() && field.get_physical_type() == Physical::INT96 => {
-            "has the type INT96, whose times are read as UTC and truncated to milliseconds"
+            "has the type INT96, whose times are read as UTC"
         }
         (None | Some(L::String | L::Enum | L::Uuid | L::Unknown | L::Date | L::Timestamp(_)), _)
         | (Some(L::Integer(_) | L::Decimal(_) | L::Float16), _) => return Ok(None),
@@ -222,13 +224,17 @@ fn leaf(field: &Type) -> (&'static str, Shape) {
     let value_type = match (info.logical_type_ref(), info.converted_type(), field.get_physical_type()) {
         (Some(LogicalType::Uuid), ..) => return ("uuid", Shape::Uuid),
         (Some(LogicalType::Timestamp(it)), ..) if it.unit == TimeUnit::NANOS => {
-            return ("instant", Shape::TimestampNanos);
+            return ("instant", Shape::TimestampNanos { is_local: !it.is_adjusted_to_u_t_c });
         }
+        (Some(LogicalType::Timestamp(it)), ..) if !it.is_adjusted_to_u_t_c => {
+            return ("instant", Shape::LocalTimestamp);
+        }
+        (.., Physical::INT96) => return ("instant", Shape::Int96),
         (Some(LogicalType::Time(it)), ..) if it.unit == TimeUnit::NANOS => {
             return ("string", Shape::TimeNanos);
         }
         (Some(LogicalType::Float16), ..) | (.., Physical::FLOAT | Physical::DOUBLE) => "double",
-        (_, C::DATE | C::TIMESTAMP_MILLIS | C::TIMESTAMP_MICROS, _) | (.., Physical::INT96) => "instant",
+        (_, C::DATE | C::TIMESTAMP_MILLIS | C::TIMESTAMP_MICROS, _) => "instant",
         (_, C::UTF8 | C::ENUM | C::JSON | C::TIME_MILLIS | C::TIME_MICROS, _) => "string",
         (_, C::DECIMAL, _) => "bigdec",
         (_, C::UINT_64, _) => "bigint",
@@ -245,21 +251,13 @@ fn entries<'a>(
     columns: &'a [Column],
     is_json: bool,
 ) -> impl Iterator<Item = (&'a String, Value)> {
-    let fields =
-        row.get_column_iter().zip(columns).filter(move |((_, field), _)| is_json || **field != Field::Null);
-    let fields = fields.inspect(move |((_, field), column)| {
-        // A store for every row would move the flag between the cores.
-        if !column.has_values.load(Relaxed) {
-            column.has_values.store(true, Relaxed);
-        }
-        if let (Field::ListInternal(list), false) = (field, is_json || column.is_json) {
-            column.has_null_elements.fetch_or(list.elements().contains(&Field::Null), Relaxed);
-        }
-    });
+    let fields = row.get_column_iter().zip(columns);
     fields.map(move |((_, field), column)| match (is_json, column.is_json) {
         (true, _) => (&column.name, value(field, &column.shape, true)),
-        (false, true) => (&column.key, value(field, &column.shape, true).to_string().into()),
-        (false, false) => (&column.key, value(field, &column.shape, false)),
+        (false, true) if *field != Field::Null => {
+            (&column.key, value(field, &column.shape, true).to_string().into())
+        }
+        (false, _) => (&column.key, value(field, &column.shape, false)),
     })
 }
 
@@ -288,20 +286,24 @@ fn value(field: &Field, shape: &Shape, is_json: bool) -> Value {
         // DuckDB writes infinite times as the largest numbers. As text, they are rejected with their rows.
         (Field::Date(n), _) if n.unsigned_abs() >= i32::MAX as u32 => "infinity".into(),
         (Field::TimestampMillis(n) | Field::TimestampMicros(n), _)
-        | (Field::Long(n), Shape::TimestampNanos)
+        | (Field::Long(n), Shape::TimestampNanos { .. })
             if n.unsigned_abs() >= i64::MAX as u64 =>
         {
             "infinity".into()
         }
-        (Field::Long(nanos), Shape::TimestampNanos) => {
-            instant(nanos.div_euclid(1_000_000), nanos.rem_euclid(1_000_000))
+        (Field::Long(nanos), Shape::TimestampNanos { is_local }) => instant(0, *nanos, *is_local),
+        (Field::Bytes(bytes), Shape::Int96)
+            if let Some((nanos, &[a, b, c, d])) = bytes.data().split_first_chunk() =>
+        {
+            let days = i64::from(i32::from_le_bytes([a, b, c, d])) - JULIAN_EPOCH;
+            instant(days * DAY_MS, i64::from_le_bytes(*nanos), false)
         }
         (Field::Long(nanos), Shape::TimeNanos) => time(*nanos),
-        _ => scalar(field),
+        _ => scalar(field, matches!(shape, Shape::LocalTimestamp)),
     }
 }
 
-fn scalar(field: &Field) -> Value {
+fn scalar(field: &Field, is_local: bool) -> Value {
     match field {
         Field::Bool(value) => (*value).into(),
         Field::Str(text) => text.as_str().into(),
@@ -313,9 +315,11 @@ fn scalar(field: &Field) -> Value {
         // The shortest decimal that identifies the float, which is what its writer displays.
         Field::Float(x) => double(widened(*x)),
         Field::Double(x) => double(*x),
-        Field::Date(days) => instant(i64::from(*days) * DAY_MS, 0),
-        Field::TimestampMillis(millis) => instant(*millis, 0),
-        Field::TimestampMicros(micros) => instant(micros.div_euclid(1000), micros.rem_euclid(1000) * 1000),
+        Field::Date(days) => instant(i64::from(*days) * DAY_MS, 0, true),
+        Field::TimestampMillis(millis) => instant(*millis, 0, is_local),
+        Field::TimestampMicros(micros) => {
+            instant(micros.div_euclid(1000), micros.rem_euclid(1000) * 1000, is_local)
+        }
         Field::TimeMillis(millis) => time(i64::from(*millis) * 1_000_000),
         Field::TimeMicros(micros) => time(micros.saturating_mul(1000)),
         Field::Int(n) => (*n).into(),
@@ -339,11 +343,12 @@ fn double(x: f64) -> Value {
     }
 }
 
-/// It keeps the digits below a millisecond, so that the plan reports their loss.
-fn instant(millis: i64, nanos: i64) -> Value {
-    let text = untagged(&Edn::instant(millis));
-    let below = if nanos == 0 { String::new() } else { format!("{nanos:06}") };
-    format!("{}{below}Z", text.trim_end_matches("-00:00")).into()
+/// The time `nanos` after `millis`, with all its digits. A local one has no offset, so the zone of the import applies.
+fn instant(millis: i64, nanos: i64, is_local: bool) -> Value {
+    let text = untagged(&Edn::instant(millis + nanos.div_euclid(1_000_000)));
+    let below = format!("{:06}", nanos.rem_euclid(1_000_000));
+    let offset = if is_local { "" } else { "Z" };
+    format!("{}{}{offset}", text.trim_end_matches("-00:00"), below.trim_end_matches('0')).into()
 }
 
 fn time(nanos: i64) -> Value {

@@ -38,9 +38,10 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/operations/src/import",
-        "input < location < parallel < unpack < effect < plan < schema_records < stages < vectors < file < prepare < \
-         columns < survey < describe < namespace < undo < presence < loaded < earlier < runs < revival < rejects_file < \
-         rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < without_sql < sql < dated < job",
+        "input < location < parallel < unpack < effect < plan < schema_records < stages < replacement < digits < vectors < \
+         file < prepare < columns < survey < conflicts < describe < namespace < undo < presence < loaded < earlier < runs < \
+         revival < rejects_file < rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < \
+         without_sql < sql < dated < job",
     ),
 ];
 

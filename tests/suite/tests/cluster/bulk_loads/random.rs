@@ -210,7 +210,7 @@ fn random_tables_have_the_same_outcome_by_both_paths() {
         }
         let source = rusqlite::Connection::open(&file).expect("a new file");
         source.execute_batch(&format!("PRAGMA foreign_keys = OFF; {script} COMMIT;")).expect("valid SQL");
-        assert!(compare(&folders, &format!("seed-{seed}"), &[&file, "--batch", "700"]));
+        assert!(compare(&folders, &format!("seed-{seed}"), &[&file, "--batch", "700", "--foreign-keys"]));
     }
 }
 

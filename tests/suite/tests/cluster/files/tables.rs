@@ -60,7 +60,7 @@ fn a_second_table_does_not_change_the_first() {
     }
     assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
     let changes = "id,name\n2,Bo\n3,Cid\n3,Cy\n";
-    let ended = store.import("changes.csv", changes, "--namespace users");
+    let ended = store.import("changes.csv", changes, "--namespace users --merge");
     assert_reports(&ended, "1 entity created, 1 updated; 1 line merged");
     assert!(errors(&ended).contains("with the same key (first: line 4)"), "{}", errors(&ended));
     assert_reports(&store.import("users.csv", "id,name\n1,Anna\n", ""), "0 entities created, 1 updated");

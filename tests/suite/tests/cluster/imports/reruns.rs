@@ -205,7 +205,7 @@ fn deleting_the_only_entity_of_a_transaction_is_no_revert() {
     for is_sql in [false, true] {
         let folder = Folder::empty();
         let import = if is_sql { sqlite(&folder, 5) } else { csv(&folder, 5, "") };
-        let cli = imported(&folder, &import);
+        let cli = imported(&folder, &format!("{import} {}", if is_sql { "--no-constraints" } else { "" }));
         cli.transact("stock", &format!("[[:db/retractEntity {}]]", number(&cli, "?e", 0)));
         let (option, expected) =
             if is_sql { (" --foreign-keys", "now enforced") } else { ("", "1 entity now missing") };
@@ -285,7 +285,7 @@ fn a_sql_import_with_other_options_keeps_the_foreign_keys_of_a_reverted_one() {
     let import = sqlite(&folder, 10);
     let cli = imported(&folder, &format!("{import} --foreign-keys"));
     cli.ok("revert stock --from 1 --to 999 --yes");
-    cli.ok(&import.replace("--batch 2", "--batch 3"));
+    cli.ok(&import.replace("--batch 2", "--batch 3 --no-constraints"));
     assert_eq!(count(&cli), 10);
     assert_exit(&cli.run("transact stock", "[[:db/retractEntity [:part/n 9]]]"), 16, "ENTITY_REFERENCED");
 }
@@ -301,7 +301,7 @@ fn a_sql_import_restores_the_foreign_keys_that_an_abandoned_one_has_suspended() 
         "query stock '[:find (max ?t) . :where [_ :db.ref/target _ ?tx false] [(tx->t ?tx) ?t]]' --history",
     );
     let cli = restored(&folder, suspension.trim().parse().expect("a t"));
-    cli.ok(&import.replace("--batch 2", "--batch 4"));
+    cli.ok(&import.replace("--batch 2", "--batch 4 --no-constraints"));
     assert_exit(&cli.run("transact stock", "[[:db/retractEntity [:part/n 9]]]"), 16, "ENTITY_REFERENCED");
 }
 

@@ -218,7 +218,7 @@ async fn repeating_an_import_of_an_earlier_release_adds_the_checks() {
     let folder = Folder::serving(&["--memory"]);
     let source = import_unchecked(&folder).await;
     let report = folder.ok(&["import", "old", &source.location, "--foreign-keys"]);
-    assert_mentions(&report, &["its foreign keys are now enforced"]);
+    assert_mentions(&report, &["its constraints are now enforced"]);
     folder.transact("old", REPAIR);
     assert_repaired(&folder);
 }

@@ -1,0 +1,184 @@
+//! After an import, the database has what the file has: its lists, its nulls, its digits and its times.
+
+use annals_suite::harness::{Cli, Folder, assert_exit, errors, one_line};
+
+const ORDER: &str =
+    "[:order/note :order/paid :order/tags {:order/lines [:order.lines/item :order.lines/sizes]}]";
+
+fn shop(folder: &Folder) -> Cli {
+    let cli = folder.store("store");
+    cli.ok("db create shop");
+    cli
+}
+
+fn import(cli: &Cli, name: &str, content: &str, options: &str) -> std::process::Output {
+    cli.write(name, content);
+    cli.output(&format!("import shop {name} --yes {options}"))
+}
+
+/// Imports a file whose records are all accepted, and returns the plan.
+#[track_caller]
+fn imported(cli: &Cli, name: &str, content: &str, options: &str) -> String {
+    let output = import(cli, name, content, options);
+    assert_exit(&output, 0, "");
+    one_line(&errors(&output))
+}
+
+fn pull(cli: &Cli, pattern: &str, entity: &str) -> String {
+    one_line(&cli.ok(&["pull", "shop", pattern, entity]))
+}
+
+fn values(cli: &Cli, attribute: &str) -> String {
+    one_line(&cli.ok(&["query", "shop", &format!("[:find [?v ...] :with ?e :where [?e {attribute} ?v]]")]))
+}
+
+#[test]
+fn a_record_replaces_the_attributes_that_it_names() {
+    let first = r#"{"id": 1, "note": "a", "paid": false, "tags": ["x", "y"], "lines": [{"item": "tea", "sizes": ["s"]}, {"item": "mug"}]}"#;
+    let json = r#"[{"id": 1, "note": null, "tags": ["z"], "lines": [{"item": "mug"}, {"item": "tea"}, {"item": "mug"}]}]"#;
+    let edn = r#"{:order/id 1 :order/note nil :order/tags "z"
+                  :order/lines [{:order.lines/item "mug"} {:order.lines/item "tea"} {:order.lines/item "mug"}]}"#;
+    let dated = format!(r#"[{{:db/id "annals.tx" :db/txInstant #inst "NOW"}} {edn}]"#);
+    let lines =
+        r#"[{""order.lines/item"":""mug""},{""order.lines/item"":""tea""},{""order.lines/item"":""mug""}]"#;
+    let csv = format!("id,note,tags,lines\n1,,z,\"{lines}\"\n");
+    let expected = r#"{:order/paid false :order/tags ["z"] :order/lines [{:order.lines/item "mug"} {:order.lines/item "tea"} {:order.lines/item "mug"}]}"#;
+    for (name, content) in
+        [("order.json", json), ("order.csv", &csv), ("order.edn", edn), ("dated.edn", &dated)]
+    {
+        let folder = Folder::empty();
+        let cli = shop(&folder);
+        imported(&cli, "order.ndjson", first, "--key id");
+        let mut now = String::new();
+        let millis = std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis();
+        annals_edn::instant::write(&mut now, millis as i64).expect("a string");
+        let content = content.replace("NOW", &now);
+        imported(&cli, name, &content, "");
+        assert_eq!(pull(&cli, ORDER, "[:order/id 1]"), expected, "{name}");
+        assert_eq!(values(&cli, ":order.lines/item"), r#"["mug" "mug" "tea"]"#, "{name}");
+        let before = pull(&cli, "[*]", "[:order/id 1]");
+        imported(&cli, name, &content, "");
+        assert_eq!(pull(&cli, "[*]", "[:order/id 1]"), before, "{name}");
+    }
+}
+
+#[test]
+fn merging_adds_to_lists_and_ignores_nulls() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    imported(&cli, "order.ndjson", r#"{"id": 1, "note": "a", "tags": ["x"]}"#, "--key id");
+    imported(&cli, "order.csv", "id,note,tags\n1,,z\n1,,y\n", "--merge");
+    assert_eq!(pull(&cli, ORDER, "[:order/id 1]"), r#"{:order/note "a" :order/tags ["x" "y" "z"]}"#);
+}
+
+#[test]
+fn a_row_that_contradicts_another_with_its_key_is_rejected_with_both_lines() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    let output = import(&cli, "member.csv", "id,name\n1,Ann\n2,Cid\n1,Ann\n1,Bob\n2,\n", "--key id");
+    for (line, first) in [(5, 2), (6, 3)] {
+        let error = format!(
+            "member.csv:{line}: error DATOMS_CONFLICT: :member/name differs from another record with the same key (line {first})"
+        );
+        assert_exit(&output, 12, &error);
+    }
+    assert_eq!(values(&cli, ":member/name"), r#"["Ann" "Cid"]"#);
+    let nested =
+        ["Dan", "Eve"].map(|name| format!("{{\"by\": {{\"member/id\": 7, \"member/name\": \"{name}\"}}}}\n"));
+    assert_exit(
+        &import(&cli, "post.ndjson", &nested.concat(), ""),
+        12,
+        "post.ndjson:2: error DATOMS_CONFLICT",
+    );
+}
+
+#[test]
+fn the_saved_rest_of_a_record_keeps_its_other_values() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    let one = ":db/cardinality :db.cardinality/one";
+    cli.transact("shop", &format!("[{{:db/ident :p/n :db/valueType :db.type/long {one}}} {{:db/ident :p/to :db/valueType :db.type/ref {one}}}]"));
+    let rows = "db/id,p/n,p/to\na,1,\"{\"\"db/id\"\":\"\"b\"\"}\"\nb,two,\n";
+    assert_exit(&import(&cli, "p.csv", rows, ""), 12, "p.rejected.csv");
+    imported(&cli, "corrected.csv", &cli.read("p.rejected.csv").replace("two", "2"), "");
+    let linked = cli.ok(&["query", "shop", "[:find ?n ?m :where [?a :p/n ?n] [?a :p/to ?b] [?b :p/n ?m]]"]);
+    assert_eq!(one_line(&linked), "#{[1 2]}");
+}
+
+#[test]
+fn order_repetitions_and_digits_are_kept_or_rejected() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    imported(
+        &cli,
+        "trip.ndjson",
+        r#"{"id": 1, "stops": ["b"], "at": "2026-03-01T10:00:00Z", "km:float": 0.1}"#,
+        "--key id",
+    );
+    let later = r#"{"id": 1, "stops": ["b", "a", "b"], "at": "2026-03-01T10:00:00.123456Z"}"#;
+    imported(&cli, "trip.ndjson", later, "");
+    let exact = || pull(&cli, "[:trip/stops-exact :trip/at-exact]", "[:trip/id 1]");
+    assert_eq!(
+        exact(),
+        r#"{:trip/stops-exact "[\"b\",\"a\",\"b\"]" :trip/at-exact "2026-03-01T10:00:00.123456Z"}"#
+    );
+    imported(&cli, "trip.csv", "id,stops,at\n1,c,\n", "");
+    assert_eq!(exact(), r#"{:trip/stops-exact "[\"c\"]"}"#);
+    for (name, content) in [
+        ("trip.csv", "id,km\n1,16777217\n"),
+        ("trip.edn", "{:trip/id 1 :trip/km 16777217.0}"),
+        ("trip.edn", "{:trip/id 1 :trip/at #inst \"2026-03-01T10:00:00.123456Z\"}"),
+    ] {
+        assert_exit(&import(&cli, name, content, ""), 12, "cannot hold all digits");
+    }
+    imported(&cli, "trip.csv", "id,km\n1,16777217\n", "--type km=float");
+}
+
+#[test]
+fn local_times_are_read_in_the_zone_that_the_plan_names() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    let times = "at\n2026-03-08 02:30\n2026-07-01\n2026-11-01 01:30\n2026-12-01T00:00Z\n";
+    assert!(
+        imported(&cli, "utc.csv", times, "").contains("times without an offset are read in UTC (at); --zone")
+    );
+    assert!(
+        imported(&cli, "ny.csv", times, "--zone America/New_York").contains("read in America/New_York (at)")
+    );
+    let expected = ["03-08T07:30", "07-01T04:00", "11-01T06:30", "12-01T00:00"];
+    let expected = expected.map(|time| format!("#inst \"2026-{time}:00.000-00:00\""));
+    assert_eq!(values(&cli, ":ny/at"), format!("[{}]", expected.join(" ")));
+}
+
+#[test]
+fn an_unfinished_import_is_not_resumed_in_another_mode() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    let records = "{\"id\": 1, \"tags\": [\"a\"]}\n{\"tags\": [\"b\"]}\n";
+    imported(&cli, "order.ndjson", records, "--key id --batch 1 --merge");
+    let tx = cli.ok(&["query", "shop", "[:find ?tx . :where [_ :order/id 1 ?tx]]"]);
+    let t = tx.trim().parse::<u64>().expect("an id") - (2 << 42);
+    let cli = folder.store("restored");
+    cli.ok(&format!("restore store shop --t {t}"));
+    let before = cli.ok("log shop");
+    assert_exit(&import(&cli, "order.ndjson", records, "--key id --batch 1"), 12, "--merge resumes it");
+    assert_eq!(cli.ok("log shop"), before);
+    imported(&cli, "order.ndjson", records, "--key id --batch 1 --merge");
+    assert_eq!(values(&cli, ":order/tags"), r#"["a" "b"]"#);
+}
+
+#[test]
+fn a_comment_ends_at_a_carriage_return() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    cli.write(
+        "schema.edn",
+        "; schema\r[{:db/ident :p/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]\r",
+    );
+    cli.ok("schema apply shop schema.edn --yes");
+    cli.write("tx.edn", "; one\r[{:p/n 1}]\r; two\r[{:p/n 2}]\r");
+    cli.ok("transact shop tx.edn");
+    imported(&cli, "lines", "; three\r{:p/n 3} ; four\r{:p/n 4}\r", "");
+    imported(&cli, "vector.edn", "[; five\r{:p/n 5}\r{:p/n ; six\r6}]\r", "");
+    assert_eq!(values(&cli, ":p/n"), "[1 2 3 4 5 6]");
+}
