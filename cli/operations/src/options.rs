@@ -97,7 +97,7 @@ pub struct ImportArguments {
     /// A foreign key and the unique attribute that it refers to, such as artist_id=artist/id; may be repeated
     #[arg(long = "ref", value_name = "COLUMN=ATTRIBUTE", value_parser = link)]
     pub links: Vec<Link>,
-    /// A column of PostgreSQL arrays, such as {a,b}; may be repeated
+    /// A column of PostgreSQL arrays, such as {a,b}, or TABLE.COLUMN in a SQL database; may be repeated
     #[arg(long = "array", value_name = "COLUMN")]
     pub arrays: Vec<String>,
     /// The namespace of the table's attributes [default: that of matching attributes, or the file name]
@@ -208,7 +208,7 @@ impl ImportArguments {
             [self.key.as_ref().map(|_| "key"), self.again.then_some("again"), self.merge.then_some("merge")];
         let mut options =
             self.mapping_options().map(|(option, _)| option).chain(others.into_iter().flatten());
-        options.find(|option| !matches!(*option, "type" | "zone"))
+        options.find(|option| !matches!(*option, "type" | "zone" | "array"))
     }
 
     /// A specified option that does not apply to a file of transactions.

@@ -125,6 +125,8 @@ pub(crate) struct Column {
     pub forms: Vec<Form>,
     pub is_required: bool,
     pub has_default: bool,
+    /// The user wants its arrays with cardinality many, even if they do not ascend.
+    pub is_set: bool,
     /// The source enforces a maximum length or precision.
     pub is_limited: bool,
     /// It has the type `oid` of PostgreSQL.

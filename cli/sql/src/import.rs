@@ -146,6 +146,8 @@ impl Import {
 
     /// Changes to the attributes that release 0.3.0 has given these rows, so that such an import can get its constraints.
     pub fn use_earlier_attributes(&mut self) {
+        let columns = self.surveys.iter_mut().flat_map(|survey| &mut survey.columns);
+        columns.for_each(|values| values.keeps_arrays_as_text = false);
         self.plan = mapping::plan(&self.selection, &self.surveys, &self.omitted, &self.options, false);
     }
 

@@ -13,6 +13,8 @@ pub struct Options {
     pub excluded: Vec<String>,
     /// The type for a `table.column`.
     pub types: Vec<(String, Type)>,
+    /// The arrays, as `table.column`, that get cardinality many even if they do not ascend.
+    pub arrays: Vec<String>,
     /// The server accepts larger values and transactions than by default.
     pub has_raised_limits: bool,
     /// Foreign keys and `NOT NULL` are not enforced.

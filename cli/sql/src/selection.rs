@@ -74,6 +74,7 @@ fn check_names(tables: &[Table], options: &Options) -> Result<(), Error> {
     let both = [&labels[..], &columns[..]].concat();
     options.tables.iter().try_for_each(|name| check("--table", name, &labels, "table"))?;
     options.excluded.iter().try_for_each(|name| check("--exclude", name, &both, "table or TABLE.COLUMN"))?;
+    options.arrays.iter().try_for_each(|name| check("--array", name, &columns, "TABLE.COLUMN"))?;
     options.types.iter().try_for_each(|(name, _)| check("--type", name, &columns, "TABLE.COLUMN"))
 }
 
@@ -82,6 +83,7 @@ fn apply_to_columns(table: &mut Table, options: &Options) -> Result<(), Error> {
     table.columns.retain(|column| !options.excluded.contains(&format!("{label}.{}", column.name)));
     for column in &mut table.columns {
         let name = format!("{label}.{}", column.name);
+        column.is_set = options.arrays.contains(&name);
         column.forms.iter_mut().for_each(|form| form.zone = options.zone);
         let Some(chosen) = options.type_of(&name) else { continue };
         let scalar = Scalar::of(chosen).ok_or_else(|| {

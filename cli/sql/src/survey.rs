@@ -50,6 +50,8 @@ pub(crate) struct Values {
     pub empty_arrays: u64,
     /// The whole numbers that are read as milliseconds, but would be a recent time as seconds.
     pub possible_seconds: u64,
+    /// Its arrays are imported as their text, because sets would not be exact.
+    pub keeps_arrays_as_text: bool,
     /// Some text would be a time without an offset.
     has_local_times: bool,
     /// The spelling of the first text, as long as a time or UUID may have several.
@@ -59,12 +61,13 @@ pub(crate) struct Values {
 
 impl Values {
     pub fn form(&self) -> Form {
-        self.forms[0].0
+        let form = self.forms[0].0;
+        if self.keeps_arrays_as_text { Form { scalar: Scalar::Text, is_array: false, ..form } } else { form }
     }
 
     /// The number of values that the form does not preserve.
     pub fn inexact(&self) -> u64 {
-        self.forms[0].1
+        if self.keeps_arrays_as_text { 0 } else { self.forms[0].1 }
     }
 
     /// Whether its values depend on the zone of the import.
@@ -75,8 +78,7 @@ impl Values {
     /// Whether its values lose digits, an order or repetitions that the user has not given up.
     pub fn needs_exact_text(&self) -> bool {
         let form = self.form();
-        let is_lossy = self.inexact() > 0 && (form.is_array || form.scalar == Scalar::Instant);
-        !form.is_chosen && (is_lossy || (form.is_array && self.empty_arrays > 0))
+        !form.is_chosen && self.inexact() > 0 && (form.is_array || form.scalar == Scalar::Instant)
     }
 
     /// Whether distinct cells have distinct values that can be part of a key.
@@ -98,6 +100,7 @@ impl Values {
             nulls: 0,
             empty_arrays: 0,
             possible_seconds: 0,
+            keeps_arrays_as_text: false,
             has_local_times: false,
             spelling: None,
             has_spellings: false,
@@ -214,6 +217,10 @@ impl Survey {
             let message = format!("a foreign key of {} matches several rows", table.label());
             return Err(Error::new(Code::InvalidArgument, message)
                 .hint("omit the key's column or its target with --exclude"));
+        }
+        for (values, column) in survey.columns.iter_mut().zip(&table.columns) {
+            values.keeps_arrays_as_text =
+                values.form().is_array && values.needs_exact_text() && !column.is_set;
         }
         survey.find_duplicates(source, selected)?;
         Ok(survey)

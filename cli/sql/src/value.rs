@@ -191,19 +191,30 @@ impl Form {
         }
     }
 
-    /// A set does not keep the order of two or more elements.
+    /// A set is exact if its elements ascend, because the database returns them in that order.
     fn set(self, text: &str) -> Option<Converted> {
         let (element, elements) = (Form { is_array: false, ..self }, elements(text)?);
-        let (mut values, mut seen, mut is_exact) =
-            (Vec::new(), std::collections::HashSet::new(), elements.len() < 2);
+        let (mut values, mut seen, mut is_exact) = (Vec::new(), std::collections::HashSet::new(), true);
         for text in elements {
             let converted = element.convert(Cell::Text(&text?))?;
-            is_exact &= converted.is_exact;
+            is_exact &=
+                converted.is_exact && values.last().is_none_or(|last| precedes(last, &converted.value));
             if seen.insert(canonical(&converted.value).unwrap_or_else(|| converted.value.clone())) {
                 values.push(converted.value);
             }
         }
         Some(Converted { value: Edn::vector(values), is_exact })
+    }
+}
+
+/// Whether `one` is known to be less than `other`.
+fn precedes(one: &Edn, other: &Edn) -> bool {
+    match (&one.node, &other.node) {
+        (Node::Str(x), Node::Str(y)) => x < y,
+        (Node::Long(x), Node::Long(y)) | (Node::Instant(x), Node::Instant(y)) => x < y,
+        (Node::Double(x), Node::Double(y)) => x < y,
+        (Node::BigDec(x), Node::BigDec(y)) => x < y,
+        _ => false,
     }
 }
 

@@ -53,7 +53,7 @@ pub fn database(arguments: &ImportArguments) -> Result<Option<Database>, Error> 
             Code::InvalidArgument,
             format!("--{option} does not apply to a SQL database"),
         )
-        .hint("its options are --table, --exclude, --type, --zone, --no-constraints, --foreign-keys, --large-values, --batch, --dry-run and --yes")),
+        .hint("its options are --table, --exclude, --type, --array, --zone, --no-constraints, --foreign-keys, --large-values, --batch, --dry-run and --yes")),
         (None, _) if !(arguments.tables.is_empty() && arguments.excluded.is_empty()) => {
             Err(invalid("--table and --exclude apply only to a SQLite or PostgreSQL database"))
         }

@@ -159,6 +159,7 @@ async fn survey(arguments: &ImportArguments, source: Database, spools: bool) -> 
     let mut options = Options::default();
     options.tables.clone_from(&arguments.tables);
     options.excluded.clone_from(&arguments.excluded);
+    options.arrays.clone_from(&arguments.arrays);
     options.types.clone_from(&arguments.types);
     options.omits_constraints = arguments.no_constraints;
     options.zone = arguments.zone.unwrap_or_default();

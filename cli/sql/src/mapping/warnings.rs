@@ -63,6 +63,9 @@ fn of_column(label: &str, column: &Column, values: &Values, has_text: bool) -> V
     let (value_type, rows) = (form.scalar.value_type(), counted(inexact, "row"));
     let keep = format!("--type {label}=string keeps them");
     let mut losses = column.caveats.clone();
+    losses.extend(values.keeps_arrays_as_text.then(|| {
+        format!("arrays are stored as their text, because a set would lose their order, repeated values or digits; --array {label} stores both")
+    }));
     if let Some(misfit) = values.misfit.as_ref().filter(|_| !column.declared.is_empty() && !form.is_chosen) {
         let may_count = column.forms[0].scalar == Scalar::Instant && misfit.parse::<f64>().is_ok();
         let hint = if may_count {

@@ -119,7 +119,12 @@ fn the_types_of_postgresql_are_converted_or_reported() {
         "the constraint CHECK ((VALUE > 0)) of n",
         "the uniqueness of the partial index live",
     ];
-    let plan = import(&folder, "types", &source, &["--exclude", "Sales.event.secret"]);
+    let plan = import(
+        &folder,
+        "types",
+        &source,
+        &["--exclude", "Sales.event.secret", "--array", "Sales.event.tags"],
+    );
     assert_mentions(&plan, &warnings);
     let entity =
         folder.ok(&["pull", "types", "[*]", "[:sales.event/at-exact \"2026-01-01 00:00:00.000001+00\"]"]);
