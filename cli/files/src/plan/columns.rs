@@ -230,7 +230,11 @@ impl<'a> PlanBuilder<'a> {
         let note = match known {
             _ if taken.contains(&ident) || ident.namespace().is_some_and(is_built_in) => return Ok(None),
             None if is_needed => {
-                let lost = if loses_order { "the order and the repeated values" } else { "all digits" };
+                let lost = if loses_order {
+                    "the order and the repeated values"
+                } else {
+                    "the digits after the milliseconds"
+                };
                 format!("keeps {lost}; {accept} omits it")
             }
             Some(known) if *known == attribute && !self.schema.is_member(&ident) => {

@@ -246,7 +246,7 @@ fn flags_are_checked_against_all_files() {
 
 #[test]
 fn padding_does_not_split_a_key_of_several_columns() {
-    let ended = Store::new().import("a.csv", "o,l,v\n\"a \",1,x\na,1,y\n", "--key o,l");
+    let ended = Store::new().import("a.csv", "o,l,v\n\"a \",1,x\na,1,y\n", "--key o,l --merge");
     assert_reports(&ended, "1 entity created, 0 updated; 1 line merged");
 }
 
@@ -254,8 +254,11 @@ fn padding_does_not_split_a_key_of_several_columns() {
 fn the_summary_counts_the_entities_that_were_created() {
     let store = Store::new();
     ok(&store.import("artist.csv", "id\n1\n", "--key id"));
-    let ended =
-        store.import("album.csv", "id,artist_id\n1,9\n1,1\n1,1\n", "--key id --ref artist_id=artist/id");
+    let ended = store.import(
+        "album.csv",
+        "id,artist_id\n1,9\n1,1\n1,1\n",
+        "--key id --ref artist_id=artist/id --merge",
+    );
     let summary = String::from_utf8_lossy(&ended.stdout);
     assert!(summary.contains("1 entity created, 0 updated; 1 line merged"), "{summary}");
     let text = "{:db/ident :a/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}\n{:a/n 1}\n";

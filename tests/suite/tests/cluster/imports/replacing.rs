@@ -68,7 +68,10 @@ fn merging_adds_to_lists_and_ignores_nulls() {
     let cli = shop(&folder);
     imported(&cli, "order.ndjson", r#"{"id": 1, "note": "a", "tags": ["x"]}"#, "--key id");
     imported(&cli, "order.csv", "id,note,tags\n1,,z\n1,,y\n", "--merge");
-    assert_eq!(pull(&cli, ORDER, "[:order/id 1]"), r#"{:order/note "a" :order/tags ["x" "y" "z"]}"#);
+    assert_eq!(
+        pull(&cli, "[:order/note :order/tags]", "[:order/id 1]"),
+        r#"{:order/note "a" :order/tags ["x" "y" "z"]}"#
+    );
 }
 
 #[test]
