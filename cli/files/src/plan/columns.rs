@@ -173,16 +173,14 @@ impl<'a> PlanBuilder<'a> {
             value_type: found.value_type.clone(),
             many: is_many(&header, column, &found.value_type),
             unique: if is_identity { Some(Unique::Identity) } else { header.unique },
-            component: header.component
-                || (header.value_type.is_none() && found.value_type == Type::Ref && column.has_objects()),
+            component: is_component(&header, column, &found.value_type),
             composite: false,
         });
         if is_identity && attribute.unique != Some(Unique::Identity) {
             return Err(not_an_identity(&attribute.ident));
         }
-        let is_set = is_chosen || self.choices.merges;
-        let list_note =
-            list_note(&header, column, &attribute, known.is_none(), is_set).filter(|_| !is_exported);
+        let list_note = list_note(&header, column, &attribute, known.is_none(), is_chosen || choices.merges);
+        let list_note = list_note.filter(|_| !is_exported);
         let note = found.note.into_iter().chain(list_note).reduce(|one, other| format!("{one}; {other}"));
         if known.is_none() {
             self.declared.push(attribute.declaration_for(assigned.records_column.then_some(name)));
@@ -310,6 +308,11 @@ fn read(
         Some(wanted) => typing.read_as(wanted),
         None => typing.infer(is_key),
     }
+}
+
+/// Whether the new attribute of a column is a component.
+fn is_component(header: &Header<'_>, column: &Column, value_type: &Type) -> bool {
+    header.component || (header.value_type.is_none() && *value_type == Type::Ref && column.has_objects())
 }
 
 /// Whether the new attribute of a column has cardinality many.
