@@ -325,7 +325,7 @@ fn a_sql_import_whose_rows_are_all_excised_starts_over_unless_others_have_replac
     cli.ok(&import);
     assert_eq!(count(&cli), 5);
     cli.transact("stock", &format!("[{excisions} {{:part/n 77}}]"));
-    assert!(cli.ok(&import).contains("has changed since"));
+    assert_exit(&cli.output(&import), 12, "has changed since");
 }
 
 #[test]
