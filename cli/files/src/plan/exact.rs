@@ -29,8 +29,10 @@ pub fn loses_order(field: &Field, column: &Column) -> bool {
         Type::Long | Type::Bigint | Type::Double | Type::Float | Type::Bigdec => order.differs_as_numbers,
         // The ids of components without a key ascend in the order of their objects.
         Type::Ref if field.attribute.component && column.records == column.values && !has_key(field) => false,
-        // One list is one vector or tuple.
-        Type::Bytes | Type::Tuple(_) if column.has_number_lists() && !column.lists.is_nested => false,
+        // The text of vectors would be several times their size.
+        Type::Bytes => false,
+        // One list is one tuple.
+        Type::Tuple(_) if column.has_number_lists() && !column.lists.is_nested => false,
         _ => order.has_several,
     }
 }

@@ -181,7 +181,7 @@ fn two_columns_that_fit_one_attribute_are_rejected() {
 }
 
 #[test]
-fn lists_are_kept_or_the_plan_warns() {
+fn lists_are_kept_as_tuples_or_as_text() {
     for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let items: &[&str] = if rng.bool() { &["1", "2", "3"] } else { &["\"a\"", "\"b\"", "\"c\""] };
@@ -194,7 +194,8 @@ fn lists_are_kept_or_the_plan_warns() {
             fresh("t.ndjson", &lists.iter().map(|list| format!("{{\"v\":{list}}}\n")).collect::<String>());
         let imported = imported.unwrap();
         let stored = imported.values("t/v").into_iter().map(|value| value.to_string().replace(' ', ","));
-        assert!(stored.eq(lists.clone()) || imported.note().contains("order and repeated"), "{lists:?}");
+        let texts = || imported.values("t/v-exact").into_iter().map(|it| it.as_str().unwrap().to_owned());
+        assert!(stored.eq(lists.clone()) || texts().eq(lists.clone()), "{lists:?}");
     }
     let place = fresh("t.ndjson", "{\"v\": [7.5, 7.5]}").unwrap();
     assert_eq!(place.values("t/v")[0].to_string(), "[7.5 7.5]");

@@ -107,7 +107,7 @@ fn a_record_by_itself_is_read_as_it_was_among_others() {
         assert_eq!(plain("items.csv", text, &due), expected);
     }
     let text = "{\"a\": \"31/01/2026\", \"b\": \"12/31/2025\"}\n{\"a\": \"01/02/2026\", \"b\": \"01/02/2026 14:05\"}\n";
-    let expected = "{\"a\":\"2026-02-01\",\"b\":\"2026-01-02T14:05:00.000-00:00\"}";
+    let expected = "{\"a\":\"2026-02-01\",\"b\":\"2026-01-02T14:05:00.000\"}";
     assert_eq!(plain("items.ndjson", text, &[]), expected);
 }
 

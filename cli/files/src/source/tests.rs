@@ -158,7 +158,7 @@ fn every_record_of_generated_json_is_read() {
         let rng = &mut Rng::with_seed(seed);
         let texts: Vec<String> = (0..rng.usize(1..8)).map(|_| awkward(rng)).collect();
         let expected: Vec<String> =
-            texts.iter().enumerate().map(|(n, text)| format!("n={n} s={text}")).collect();
+            texts.iter().enumerate().map(|(n, text)| format!("n={n} none=Null s={text}")).collect();
         let nothing = [json!(null), json!({}), json!({"a": null}), json!({"a": {"b": []}})];
         let object = |(n, text)| json!({"n": n, "none": nothing[rng.usize(..4)], "s": text});
         let objects: Vec<Value> = texts.iter().enumerate().map(object).collect();
