@@ -1,4 +1,4 @@
-//! Imports a file of dated transactions, such as an exported history: each vector is one transaction, in order.
+//! Imports a file of dated transactions, such as an exported history: each vector is committed as it is, in order.
 //!
 //! Such an import commits nothing of its own, which would be stamped with the present and make every later date invalid. The
 //! id of a transaction is instead derived from its text and from all before it, so the committed ones are always a prefix of
@@ -12,12 +12,11 @@ mod replay;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Report, StreamOptions, TransactStream, TxId};
+use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Report, StreamOptions, TransactStream};
 use annals_edn::counted;
 use annals_edn::{Code, Error};
 
 use super::presence::{Presence, UNVERIFIED};
-use super::replacement::{replacing, unsupported};
 use crate::failure::Failure;
 use crate::forms::Form;
 use crate::options::ImportArguments;
@@ -52,8 +51,6 @@ pub async fn run(
         return Ok((0, None));
     }
     let is_export = file.transactions()?.flexibility.is_some();
-    // The maps of an exported history have only the values that each transaction has added.
-    let replaces = !is_export && !arguments.merge;
     let mut replay = (is_export && pending > 0).then(|| Replay::of(file)).transpose()?;
     let mut sender = Sender {
         stream: client.transact_stream(database, StreamOptions { datoms: false, timeout: TIMEOUT }),
@@ -72,10 +69,6 @@ pub async fn run(
         let (id, form) = transaction?;
         // What a transaction needs depends on all earlier ones, also if they are committed.
         let tx_data = replay.as_mut().map_or(form.text().into(), |replay| replay.complete(form.text()));
-        let tx_data = if replaces { replacing(&tx_data).into() } else { tx_data };
-        if number + 1 == skipped && replaces {
-            check_mode(client, database, file, (id, &tx_data)).await?;
-        }
         if number < skipped {
             continue;
         }
@@ -90,25 +83,6 @@ pub async fn run(
     let seconds = started.elapsed().as_secs_f64();
     line(format_args!("{total}, {} in {seconds:.1} s{before}", counted(datoms, "datom")))?;
     Ok((datoms, undone(file, &found.presence)))
-}
-
-/// Fails unless the maps of the last committed transaction have replaced values too, so that it has this text.
-async fn check_mode(
-    client: &Client,
-    database: &str,
-    file: &DatedFile,
-    (id, tx_data): (TxId, &str),
-) -> Result<(), Error> {
-    match client.transact_as(database, tx_data, id, DEFAULT_TIMEOUT).await {
-        Err(error) if error.code() == Code::TransactionIdReused => {
-            let message = format!(
-                "{}: its imported transactions were merged, as --merge and release 0.3.0 do",
-                file.name
-            );
-            Err(Error::new(Code::InvalidArgument, message).hint("--merge imports the others in the same way"))
-        }
-        replayed => replayed.map(drop),
-    }
 }
 
 /// The end of the summary, about the transactions that an earlier run has committed.
@@ -171,7 +145,6 @@ impl Sender<'_> {
                 Ok(())
             }
             Outcome::Refused(error) => {
-                unsupported(&error).map_or(Ok(()), Err)?;
                 note(format_args!(
                     "{}: stopped after {}; correct the next one, and run the same command to resume",
                     self.file.name,

@@ -38,26 +38,19 @@ fn a_record_replaces_the_attributes_that_it_names() {
     let json = r#"[{"id": 1, "note": null, "tags": ["z"], "lines": [{"item": "mug"}, {"item": "tea"}, {"item": "mug"}]}]"#;
     let edn = r#"{:order/id 1 :order/note nil :order/tags "z"
                   :order/lines [{:order.lines/item "mug"} {:order.lines/item "tea"} {:order.lines/item "mug"}]}"#;
-    let dated = format!(r#"[{{:db/id "annals.tx" :db/txInstant #inst "NOW"}} {edn}]"#);
     let lines =
         r#"[{""order.lines/item"":""mug""},{""order.lines/item"":""tea""},{""order.lines/item"":""mug""}]"#;
     let csv = format!("id,note,tags,lines\n1,,z,\"{lines}\"\n");
     let expected = r#"{:order/paid false :order/tags ["z"] :order/lines [{:order.lines/item "mug"} {:order.lines/item "tea"} {:order.lines/item "mug"}]}"#;
-    for (name, content) in
-        [("order.json", json), ("order.csv", &csv), ("order.edn", edn), ("dated.edn", &dated)]
-    {
+    for (name, content) in [("order.json", json), ("order.csv", &csv), ("order.edn", edn)] {
         let folder = Folder::empty();
         let cli = shop(&folder);
         imported(&cli, "order.ndjson", first, "--key id");
-        let mut now = String::new();
-        let millis = std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis();
-        annals_edn::instant::write(&mut now, millis as i64).expect("a string");
-        let content = content.replace("NOW", &now);
-        imported(&cli, name, &content, "");
+        imported(&cli, name, content, "");
         assert_eq!(pull(&cli, ORDER, "[:order/id 1]"), expected, "{name}");
         assert_eq!(values(&cli, ":order.lines/item"), r#"["mug" "mug" "tea"]"#, "{name}");
         let before = pull(&cli, "[*]", "[:order/id 1]");
-        imported(&cli, name, &content, "");
+        imported(&cli, name, content, "");
         assert_eq!(pull(&cli, "[*]", "[:order/id 1]"), before, "{name}");
     }
 }
