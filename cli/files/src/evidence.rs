@@ -186,6 +186,8 @@ impl Lists {
 pub(crate) struct Order {
     /// Some list has more than one element, or a null.
     pub has_several: bool,
+    /// Some list has a null, or an object without values.
+    pub has_null: bool,
     /// Some list does not ascend strictly if its elements are strings.
     pub differs_as_text: bool,
     /// The same if they are numbers.
@@ -193,11 +195,12 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    const UNKNOWN: Order = Order { has_several: true, differs_as_text: true, differs_as_numbers: true };
+    const UNKNOWN: Order =
+        Order { has_several: true, has_null: false, differs_as_text: true, differs_as_numbers: true };
 
     fn take(&mut self, items: &[Option<Datum>]) {
         if items.contains(&None) {
-            *self = Order::UNKNOWN;
+            *self = Order { has_null: true, ..Order::UNKNOWN };
         }
         let text = |item: &Option<Datum>| plain_text(item.as_ref()?);
         let number = |item| text(item)?.parse::<f64>().ok();

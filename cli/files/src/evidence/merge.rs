@@ -31,6 +31,7 @@ impl Column {
         self.inner.append(later.inner);
         self.lists.append(&later.lists);
         self.order.has_several |= later.order.has_several;
+        self.order.has_null |= later.order.has_null;
         self.order.differs_as_text |= later.order.differs_as_text;
         self.order.differs_as_numbers |= later.order.differs_as_numbers;
         self.has_local_times |= later.has_local_times;

@@ -193,7 +193,16 @@ impl<'a> PlanBuilder<'a> {
         }
         let inner = self.fields(&column.inner, &inner_namespace(&attribute.ident))?;
         let spelling = Spelling { zone: self.choices.zone, ..found.spelling };
-        let field = Field { attribute, spelling, inner, target, exact: None, may_round: is_chosen, is_empty };
+        let field = Field {
+            attribute,
+            spelling,
+            inner,
+            target,
+            exact: None,
+            may_round: is_chosen,
+            merges: self.choices.merges,
+            is_empty,
+        };
         if (is_key || field.attribute.unique == Some(Unique::Identity))
             && may_merge_keys(&field.attribute, column)
             && (is_truncated || stated.as_ref() != Some(&field.attribute.value_type))

@@ -27,6 +27,7 @@ pub fn loses_order(field: &Field, column: &Column) -> bool {
         _ if !field.attribute.many => false,
         Type::String | Type::Keyword => order.differs_as_text,
         Type::Long | Type::Bigint | Type::Double | Type::Float | Type::Bigdec => order.differs_as_numbers,
+        Type::Ref if order.has_null => true,
         // The ids of components without a key ascend in the order of their objects.
         Type::Ref if field.attribute.component && column.records == column.values && !has_key(field) => false,
         // The text of vectors would be several times their size.
@@ -49,7 +50,12 @@ pub fn text(field: &Field, name: &str, record: &Record) -> Edn {
             single => return plain_text(single).map_or_else(Edn::nil, |text| Edn::string(text.trim())),
         }
     }
-    if items.is_empty() { Edn::nil() } else { Edn::string(format!("[{}]", items.join(","))) }
+    match (items.is_empty(), field.merges) {
+        (true, _) => Edn::nil(),
+        // The merged list has no order, and the earlier text no longer describes it.
+        (false, true) => Edn::string("null"),
+        (false, false) => Edn::string(format!("[{}]", items.join(","))),
+    }
 }
 
 /// An element of a list as JSON. Of an object with a key, only that is kept.

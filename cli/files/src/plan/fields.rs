@@ -52,6 +52,8 @@ pub struct Field {
     pub exact: Option<Keyword>,
     /// The user has chosen the type, and so accepts that numbers are rounded to it.
     pub may_round: bool,
+    /// Its lists are added to those of the database.
+    pub merges: bool,
     /// Its column has no values, so it only removes them.
     pub is_empty: bool,
 }
@@ -59,7 +61,16 @@ pub struct Field {
 impl Field {
     pub fn of(attribute: Attribute) -> Field {
         let (spelling, inner) = Default::default();
-        Field { attribute, spelling, inner, target: None, exact: None, may_round: false, is_empty: false }
+        Field {
+            attribute,
+            spelling,
+            inner,
+            target: None,
+            exact: None,
+            may_round: false,
+            merges: false,
+            is_empty: false,
+        }
     }
 }
 

@@ -62,19 +62,28 @@ impl Replacement {
     }
 
     /// Whether a record is the rest of an imported one, as it is saved for a retry: an entity id, and references that could
-    /// not be written. In a table, its other cells are empty.
+    /// not be written, unless the user has removed them. In a table, its other cells are empty.
     pub fn is_partial(&self, record: &Edn) -> bool {
         let is_link = |(ident, value): (&Keyword, &Edn)| self.references.contains(ident) || has_name(value);
         record.get(ID).is_some_and(|id| id.as_long().is_some())
             && (self.is_retry || has_name(record))
-            && entries(record).any(is_link)
-            && entries(record).all(|entry| entry.0.as_str() == ID || is_link(entry))
+            && entries(record)
+                .all(|entry| entry.0.as_str() == ID || is_link(entry) || self.is_list_text(entry.0))
+    }
+
+    /// Whether `ident` is the attribute with the exact text of a list.
+    fn is_list_text(&self, ident: &Keyword) -> bool {
+        ident.as_str().strip_suffix("-exact").is_some_and(|list| self.lists.contains(&Keyword::new(list)))
     }
 
     /// Removes the nils of a record that cannot remove a value, and returns whether it had any.
     pub fn drop_idle_nils(&self, record: &mut Edn) -> bool {
-        let merges = !self.is_on || self.is_partial(record);
-        self.drop_nils(record, merges)
+        let is_partial = self.is_partial(record);
+        if is_partial && let Node::Map(entries) = &mut record.node {
+            // The text of the whole list was imported with the record.
+            entries.retain(|(key, _)| !key.as_keyword().is_some_and(|key| self.is_list_text(key)));
+        }
+        self.drop_nils(record, is_partial || !self.is_on)
     }
 
     fn drop_nils(&self, form: &mut Edn, merges: bool) -> bool {

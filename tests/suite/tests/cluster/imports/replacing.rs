@@ -178,3 +178,41 @@ fn a_comment_ends_at_a_carriage_return() {
     imported(&cli, "vector.edn", "[; five\r{:p/n 5}\r{:p/n ; six\r6}]\r", "");
     assert_eq!(values(&cli, ":p/n"), "[1 2 3 4 5 6]");
 }
+
+#[test]
+fn the_partial_row_of_a_retry_keeps_the_other_values_of_its_entity() {
+    let people = "db/id,p/name,p/age,p/friends\n\
+                  a,Ann,40,\"[{\"\"db/id\"\":\"\"b\"\"},{\"\"db/id\"\":\"\"c\"\"}]\"\nb,Bob,5,\nc,Cy,x,\n";
+    for is_reference_removed in [false, true] {
+        let folder = Folder::empty();
+        let cli = shop(&folder);
+        let attributes = [("name", "string", "one"), ("age", "long", "one"), ("friends", "ref", "many")].map(
+            |(name, of, count)| {
+                format!("{{:db/ident :p/{name} :db/valueType :db.type/{of} :db/cardinality :db.cardinality/{count}}}")
+            },
+        );
+        cli.write("schema.edn", format!("[{}]", attributes.concat()));
+        cli.ok("transact shop schema.edn");
+        assert_exit(&import(&cli, "p.csv", people, ""), 12, "p.rejected.csv");
+        let saved = std::fs::read_to_string(folder.path().join("p.rejected.csv")).expect("the saved rows");
+        let correct = |line: &str| match line.split_once(",,,") {
+            Some((id, _)) if is_reference_removed => format!("{id},,,\n"),
+            _ => format!("{}\n", line.replace(",x,", ",7,")),
+        };
+        imported(&cli, "p.rejected.csv", &String::from_iter(saved.lines().map(correct)), "");
+        assert_eq!(values(&cli, ":p/age"), "[5 7 40]");
+        assert_eq!(values(&cli, ":p/name"), r#"["Ann" "Bob" "Cy"]"#);
+    }
+}
+
+#[test]
+fn the_text_of_a_list_has_its_empty_objects_and_ends_with_a_merge() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    let first = r#"{"id": 1, "roles": ["b", "a"], "lines": [{"q": 1}, {"q": null}, {"q": 2}]}"#;
+    imported(&cli, "u.ndjson", first, "--key id");
+    assert_eq!(values(&cli, ":u/lines-exact"), r#"["[{\"q\":1},null,{\"q\":2}]"]"#);
+    imported(&cli, "u.ndjson", r#"{"id": 1, "roles": ["c"]}"#, "--merge");
+    assert_eq!(values(&cli, ":u/roles"), r#"["a" "b" "c"]"#);
+    assert_eq!(values(&cli, ":u/roles-exact"), r#"["null"]"#);
+}
