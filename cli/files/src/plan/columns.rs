@@ -122,6 +122,7 @@ impl<'a> PlanBuilder<'a> {
                     let mut field = self.field(name, column, assigned, self.chosen(columns, name), link)?;
                     if let Some(field) = &mut field {
                         field.exact = self.exact(name, column, field, &taken)?;
+                        field.merges = self.choices.merges;
                     }
                     self.path.pop();
                     field
@@ -193,16 +194,7 @@ impl<'a> PlanBuilder<'a> {
         }
         let inner = self.fields(&column.inner, &inner_namespace(&attribute.ident))?;
         let spelling = Spelling { zone: self.choices.zone, ..found.spelling };
-        let field = Field {
-            attribute,
-            spelling,
-            inner,
-            target,
-            exact: None,
-            may_round: is_chosen,
-            merges: self.choices.merges,
-            is_empty,
-        };
+        let field = Field { spelling, inner, target, may_round: is_chosen, is_empty, ..Field::of(attribute) };
         if (is_key || field.attribute.unique == Some(Unique::Identity))
             && may_merge_keys(&field.attribute, column)
             && (is_truncated || stated.as_ref() != Some(&field.attribute.value_type))
