@@ -55,7 +55,7 @@ async fn a_level_or_a_token_shows_the_writes_of_another_client() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_server_lists_the_databases_of_a_majority_unless_asked_for_its_own() {
-    let (folder, client) = load::serve(&["--peers", "1"]).await;
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
     let profile = folder.profile();
     let mut peer = DatabaseServiceClient::new(channel(&profile, &profile.endpoints[0]));
     let mut list = async || {

@@ -141,7 +141,7 @@ fn deleted_and_excised_rows_are_reported_and_updated_ones_are_not() {
     let import = sqlite(&folder, 10);
     let cli = imported(&folder, &import);
     cli.transact("stock", "[{:db/excise [:part/n 0]}]");
-    assert!(cli.ok(&import).contains("9 values where the source has 10"));
+    assert_exit(&cli.output(&import), 12, "9 values where the source has 10");
 }
 
 #[test]
