@@ -51,6 +51,8 @@ fn assert_columns_agree(folder: &Folder, source: &Sql) {
         &["memo.b, n: ON DELETE SET NULL rejects a deletion that does not also retract the key"],
     );
     let hint = "hint: write :invoice/customer together with :invoice/branch and :invoice/payer";
+    // In SQLite, a column of a primary key is not implicitly NOT NULL.
+    let key_check = if source.is_sqlite() { ":invoice/customer-target-check" } else { ":customer/spec" };
     let cases = [
         ("[{:invoice/id 3 :invoice/branch 9 :invoice/payer 9}]", hint),
         ("[{:invoice/id 1 :invoice/payer 2}]", hint),
@@ -62,7 +64,7 @@ fn assert_columns_agree(folder: &Folder, source: &Sql) {
         ("[[:my/move [:invoice/id 1]]]", hint),
         ("[{:invoice/id 3 :invoice/branch 9}]", ""),
         (r#"[[:db/add [:customer/name "first"] :customer/number 7]]"#, ":invoice/customer-target-check"),
-        (r#"[[:db/retract [:customer/name "first"] :customer/number]]"#, ":invoice/customer-target-check"),
+        (r#"[[:db/retract [:customer/name "first"] :customer/number]]"#, key_check),
         (r#"[[:db/add [:customer/name "first"] :customer/number 7] {:invoice/id 1 :invoice/payer 7}]"#, ""),
         (r#"[[:db/retractEntity [:customer/name "second"]]]"#, ":memo/customer-check"),
         (r#"[[:db/retractEntity [:customer/name "second"]] [:db/retract [:memo/id 1] :memo/n]]"#, ""),
@@ -196,7 +198,7 @@ fn only_a_change_of_its_key_reads_the_referrers_of_a_target() {
 /// Imports [`BILLING`] as release 0.2.0 did, and lets two invoices disagree.
 async fn import_unchecked(folder: &Folder) -> Sql {
     let source = sqlite(folder, "old.sqlite", &[BILLING, ROWS].concat());
-    import(folder, "old", &source, &[]);
+    import(folder, "old", &source, &["--no-constraints"]);
     folder.client().transact_as("old", RULE, RULE_ID, DEFAULT_TIMEOUT).await.expect("the rule is valid");
     folder.transact(
         "old",

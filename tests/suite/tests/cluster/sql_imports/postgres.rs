@@ -8,7 +8,7 @@ use super::source::Postgres;
 use super::{assert_mentions, import};
 
 /// The built-in types whose values and comparisons an import keeps.
-const EXACT: [&str; 17] = [
+const EXACT: [&str; 18] = [
     "bool",
     "bytea",
     "char",
@@ -23,6 +23,7 @@ const EXACT: [&str; 17] = [
     "numeric",
     "oid",
     "text",
+    "timestamp",
     "timestamptz",
     "uuid",
     "varchar",

@@ -200,7 +200,8 @@ async fn check(folder: &Folder, source: &Sql, seed: u64) -> usize {
     let (tables, database) = (tables(rng), format!("seed-{seed}"));
     let (script, expected) = script(rng, &tables, source.is_sqlite());
     source.execute(&script);
-    import(folder, &database, source, &["--batch", "5"]);
+    // Some of its keys have no target.
+    import(folder, &database, source, &["--batch", "5", "--no-constraints"]);
     let db = folder.client().db(&database).await.expect("it was created");
     for (attribute, pairs) in expected {
         let tag = format!("{}/tag", attribute.split_once('/').expect("it has a namespace").0);
