@@ -92,8 +92,13 @@ impl Replacement {
         let inner = |dropped: bool, form: &mut Edn| self.drop_nils(form, merges) || dropped;
         match &mut form.node {
             Node::Map(entries) => {
-                entries.retain(|(_, value)| !drops || !value.is_nil());
-                entries.iter_mut().filter(|(key, _)| !is_code(key)).map(|(_, value)| value).fold(drops, inner)
+                let count = entries.len();
+                // An exported table has the columns of the schema in every row, where they remove nothing.
+                let is_idle = |key: &Edn| drops || key.as_keyword().is_some_and(is_built_in);
+                entries.retain(|(key, value)| !(value.is_nil() && is_idle(key)));
+                let has_dropped = entries.len() < count;
+                let values = entries.iter_mut().filter(|(key, _)| !is_code(key)).map(|(_, value)| value);
+                values.fold(has_dropped, inner)
             }
             Node::Vector(items) | Node::List(items) | Node::Set(items) => items.iter_mut().fold(false, inner),
             _ => false,
