@@ -65,7 +65,7 @@ impl Api {
     /// Like [`Api::list_all_databases`], but reflects every change that was acknowledged before the call.
     ///
     /// # Errors
-    /// `UNREACHABLE` if no transactor responds in time.
+    /// As [`Api::list_all_databases`]; `UNREACHABLE` if no transactor responds in time.
     pub async fn list_databases_synced(
         &self,
         caller: &Caller,
@@ -74,6 +74,8 @@ impl Api {
         let deadline = Instant::now() + timeout_or(timeout_ms, DEFAULT_TIMEOUT);
         let mut all = self.stored_databases().await?;
         if self.peer.is_written() {
+            // A server that has never had the catalog reports that at once, so that its client tries another.
+            self.peer.databases().describe_all(|_| false)?;
             let committed = self.forward.list_databases(deadline).await?.databases;
             all.extend(committed.into_iter().filter(|info| self.peer.selects(&info.name)));
         }

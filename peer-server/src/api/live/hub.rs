@@ -19,13 +19,11 @@ use tokio::sync::watch;
 
 use super::definition::Definition;
 use crate::Result;
-use crate::api::Api;
 use crate::api::read::request::BASIS_TIMEOUT;
+use crate::api::{Api, recreated};
 
 /// How often an idle hub checks that its database still exists, and releases the value of an older index root.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the streams of a deleted database wait for a restore under its name, before they end for good.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// More new datoms than this are matched on a worker thread.
 const INLINE_DATOMS: u64 = 2048;
 
@@ -192,12 +190,9 @@ async fn follow(api: &Api, weak: &Weak<Hub>) -> Result<()> {
 async fn still_served(api: &Api, database: &Arc<Database>) -> Result<Db> {
     api.peer.refresh(&database.name, BASIS_TIMEOUT).await?;
     let name = &database.name;
-    if api.peer.is_written() && api.peer.describe(name).is_err_and(|error| error.code() == Code::DbNotFound) {
-        api.peer.databases().arrived(name, RESTORE_TIMEOUT).await?;
-    }
     // A new database of that name may not be loaded.
     if incarnation_of(&api.peer.describe(name)?.incarnation) != Some(database.incarnation) {
-        return Err(reloaded(name));
+        return Err(recreated(name));
     }
     match Arc::ptr_eq(&api.peer.database(name)?, database) {
         true => Ok(database.db()),

@@ -198,18 +198,6 @@ async fn a_position_survives_indexing_and_excision_but_not_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connected_subscription_shows_the_database_that_is_restored_under_its_name() {
-    let site = Site::start("").await;
-    site.folder.ok(&["backup", DATABASE, "backup"]);
-    let mut subscription = site.client.subscribe(DATABASE, SUM, &[]);
-    site.add(1, 10).await;
-    await_sum(&mut subscription, 11).await;
-    site.folder.ok(&["db", "delete", DATABASE]);
-    site.folder.ok(&["restore", "backup", DATABASE]);
-    await_sum(&mut subscription, 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_reports_a_rollback_of_its_source() {
     let mut site = Site::start("").await;
     for new in [1, 3] {

@@ -176,7 +176,9 @@ fn every_metric_that_is_named_is_defined() {
         "annals_peer",
         "annals_query",
         "annals_replica_native",
+        "annals_schema",
         "annals_server",
+        "annals_settings",
         "annals_wire",
     ];
     for file in ["docs", "deploy"].iter().flat_map(|folder| files(root.join(folder))) {
