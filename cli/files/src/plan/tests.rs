@@ -294,8 +294,8 @@ fn lists_of_numbers_for_bytes_are_vectors() {
         ("a.ndjson", r#"{"many": [[1, 0], "AAEC"]}"#, "{:a/many (V #bytes \"AAEC\")}"),
         ("a.ndjson", r#"{"many:string": "[[1.0,0.0]]"}"#, "{:a/many (V)}"),
         ("a.ndjson", r#"{"one": "1234", "many": []}"#, "{:a/one #bytes \"1234\" :a/many ()}"),
-        ("a.ndjson", r#"{"one": [], "many": [1, 0]}"#, "{:a/many (V)}"),
-        ("a.csv", "one,many\n[],\"[1,0]\"\n", "{:a/many (V)}"),
+        ("a.ndjson", r#"{"one": [], "many": [1, 0]}"#, "{:a/many (V) :a/one nil}"),
+        ("a.csv", "one,many\n[],\"[1,0]\"\n", "{:a/many (V) :a/one nil}"),
         ("a.csv", "one,many\n\"[1, 0]\",\"[[1,0],[1,0]]\"\n", "{:a/one V :a/many (V V)}"),
     ] {
         assert_eq!(with_vectors(name, text), expected.replace('V', vector), "{text}");
