@@ -105,6 +105,7 @@ fn peer_servers_with_the_same_process_id_follow_different_transactors() {
 #[tokio::test]
 async fn a_name_that_was_given_anew_means_the_new_database() {
     let (databases, new) = (databases(), incarnation_to_wire(Incarnation(2)));
+    databases.told();
     let unknown = databases.arrived_as("other", &new, Duration::ZERO).await;
     assert_eq!(unknown.err().map(|error| error.code()), Some(Code::BasisNotReached));
     let early = databases.arrived_as("shop", &new, Duration::ZERO).await;
