@@ -33,7 +33,8 @@ step_lints() { # with Clippy as the compiler, Cargo repeats the warnings of the 
         awk '{print} /^warning: .* generated [0-9]+ warning/ {warned = 1} END {exit warned}'
 }
 step_build() { # the programs that tests run; an example selects the features of the tests
-    compile build --workspace --keep-going --bin={annals,annals-faults} --example={conformance_runner,lambda,notes,signup}
+    compile build --workspace --keep-going --bin={annals,annals-faults} \
+        --example={conformance_runner,lambda,notes,signup,test_server}
 }
 step_unit-tests() { # without those that start servers, and without the slowest property tests
     nextest --lib --test checks -E \

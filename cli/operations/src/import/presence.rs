@@ -15,6 +15,7 @@ use annals_edn::counted;
 use annals_edn::{Code, Error, Keyword};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
+use super::replacement::is_built_in;
 use super::undo::UndoRanges;
 use crate::export::reader::Reader;
 use crate::history::log::{Datom, Log, TX_BASE, Transaction, at};
@@ -293,8 +294,7 @@ pub async fn is_marker(client: &Client, database: &str, id: TxId) -> Result<bool
 
 /// True for the attributes that make an entity a part of the schema.
 pub fn is_schema(attribute: &Keyword) -> bool {
-    let is_built_in = attribute.namespace().is_some_and(|it| it == "db" || it.starts_with("db."));
-    is_built_in && !["db/id", "db/doc", "db/ensure"].contains(&attribute.as_str())
+    is_built_in(attribute) && !["db/id", "db/doc", "db/ensure"].contains(&attribute.as_str())
 }
 
 /// Drops the annotations, and the entities of the schema, which a revert keeps.
