@@ -15,6 +15,7 @@ import { background } from "./servers.js";
 const { ROOT } = process.env;
 const [mainPort, webPort, pagePort] = await freePorts(3);
 const guide = (await readFile(`${ROOT}/docs/replica.md`, "utf8"))
+  .replace(/^## In Node\.js\n.*?(?=^## )/ms, "") // client/replica/check runs this section.
   .replaceAll("/path/to/annals", ROOT).replaceAll("7090", webPort).replaceAll("5173", pagePort);
 const blocks = (language) => [...guide.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)\n\`\`\`$`, "gms"))].map(([, code]) => code);
 const [serve, setUp, startPage] = blocks("sh");
