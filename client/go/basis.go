@@ -13,7 +13,7 @@ import (
 )
 
 // A basis is a state of a database and its history. Its text is a read token or a position; see
-// docs/design/positions.md.
+// docs/design/failures.md#positions.
 type basis struct {
 	incarnation []byte
 	t           uint64

@@ -1,7 +1,8 @@
 package annals
 
-// This file has the periodic check of a pool. Its probes find silent connections (docs/design/client-failover.md), and
-// tell the router where each route leads (docs/design/balancing.md).
+// This file has the periodic check of a pool. Its probes find silent connections
+// (docs/design/failures.md#silent-servers), and tell the router where each route leads
+// (docs/contract.md#load-balancing).
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 package annals
 
-// This file chooses the route of each call. All client libraries share the rules, which docs/design/balancing.md
+// This file chooses the route of each call. All client libraries share the rules, which docs/contract.md#load-balancing
 // describes.
 
 import (

@@ -1,4 +1,5 @@
-//! Confirms linearizable reads with one round trip to a majority of the transactors (docs/design/confirmations.md).
+//! Confirms linearizable reads with one round trip to a majority of the transactors
+//! (docs/design/reading.md#confirming-reads).
 //!
 //! The reads that are waiting form a *batch*, whatever their databases. A read joins only a batch that has not been sent
 //! yet, so the result covers every commit that preceded the read. One task sends the batches over the streams of `quorum`

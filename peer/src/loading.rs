@@ -1,4 +1,4 @@
-//! The options of a peer that loads databases on demand (docs/design/loading.md).
+//! The options of a peer that loads databases on demand (docs/design/reading.md#loading-databases).
 
 /// How many databases a peer keeps in memory; see [`Peer::start_on_demand`](crate::Peer::start_on_demand).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! Warms the cache of a peer server that starts, and reports its hot leaves for others (docs/design/fetching.md).
+//! Warms the cache of a peer server that starts, and reports its hot leaves for others
+//! (docs/design/reading.md#warming).
 
 use std::sync::Arc;
 use std::time::Duration;

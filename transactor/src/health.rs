@@ -1,4 +1,4 @@
-//! Makes a member give way when another would do better. See docs/design/health.md.
+//! Makes a member give way when another would do better. See docs/design/failures.md#partial-failures.
 //!
 //! Every member requests a report from each other voter a few times per second, and compares. It is *impaired* if its
 //! disk or store stalls while that of another voter works, if a majority contradicts its clock, if it cannot replicate

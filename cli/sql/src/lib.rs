@@ -6,7 +6,7 @@
 //!
 //! Each row is the entity whose id is its position in the source, so rows never merge. The source resolves each foreign key
 //! to the position of its target with a join, under its own collations. References can therefore be written in any order,
-//! also in cycles. docs/design/sql-import.md has the alternatives.
+//! also in cycles. docs/design/writing.md#imports-and-schema-files has the alternatives.
 //!
 //! | Modules | Role |
 //! |---|---|

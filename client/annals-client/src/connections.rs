@@ -3,7 +3,7 @@
 //! [`Connections`] opens as many connections as the calls need. While there are calls, a task probes their connections,
 //! and abandons one that is silent while another one responds. It stops when the pool is idle or dropped. A call holds
 //! a [`Lease`], and sends its requests over a [`Link`]. All client libraries share the rules, which
-//! `docs/design/client-failover.md` describes.
+//! `docs/design/failures.md#silent-servers` describes.
 
 mod link;
 

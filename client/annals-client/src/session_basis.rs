@@ -1,5 +1,5 @@
 //! The latest position that a client has seen of each database. Session reads request at least that position, which
-//! makes them monotonic. It goes back only after a rollback (docs/design/positions.md).
+//! makes them monotonic. It goes back only after a rollback (docs/design/failures.md#positions).
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};

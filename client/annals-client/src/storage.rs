@@ -21,7 +21,7 @@ const MAX_HASHES: usize = 1_024;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// A call with segments gets more time for the largest of them, which cannot be split, as if it were sent at this rate.
 const MIN_BYTES_PER_SECOND: usize = 8 << 10;
-/// The request metadata with the id of an upload, in hexadecimal (docs/design/excision.md).
+/// The request metadata with the id of an upload, in hexadecimal (docs/design/storage.md#garbage-collection).
 const UPLOAD: &str = "annals-upload";
 /// The request metadata that ends it.
 const UPLOAD_ENDS: &str = "annals-upload-ends";

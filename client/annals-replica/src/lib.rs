@@ -1,5 +1,5 @@
 //! A partial replica of a database: local queries, optimistic transactions, offline work and drafts
-//! (docs/design/replica.md).
+//! (docs/design/live-queries.md#replicas).
 //!
 //! [`Replica`] is a state machine without I/O or a clock. A driver passes it messages, stored records and the commands
 //! of the application, and performs the requests and writes that it returns. It runs natively and in WebAssembly.

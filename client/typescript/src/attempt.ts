@@ -1,4 +1,4 @@
-/** The client's side of the protocol in docs/design/serializable.md. */
+/** The client's side of the protocol in docs/design/writing.md#serializable-transactions. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout } from "node:timers/promises";
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";

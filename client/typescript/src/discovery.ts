@@ -1,4 +1,7 @@
-/** Decides when a client looks for more servers, and which routes it keeps. It has no I/O. See docs/design/balancing.md. */
+/**
+ * Decides when a client looks for more servers, and which routes it keeps. It has no I/O. See
+ * docs/contract.md#load-balancing.
+ */
 import { Route, type Endpoint, type Routes } from "./routes.js";
 
 const MAX_ROUTES = 32;

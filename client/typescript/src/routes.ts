@@ -1,4 +1,7 @@
-/** The ways to the peer servers, and the choice among them. It has no I/O. The rules are in docs/design/balancing.md. */
+/**
+ * The ways to the peer servers, and the choice among them. It has no I/O. The rules are in
+ * docs/contract.md#load-balancing.
+ */
 
 /** A route that has failed is skipped for this long. */
 export const REST_MS = 5000;

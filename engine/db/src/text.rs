@@ -1,4 +1,4 @@
-//! Full-text search, independent of where the strings are stored (docs/design/search.md).
+//! Full-text search, independent of where the strings are stored (docs/design/reading.md#search).
 //!
 //! Reading order: `words` (strings as words), `syntax` (a search as it is written), `search` (what it matches), `index`
 //! (the documents that contain each word), `candidates` (the documents that a search considers) and `score` (their

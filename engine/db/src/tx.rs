@@ -59,11 +59,11 @@ pub use revert::log_scans::LogScans;
 pub use sequence::Sequence;
 
 /// The operation with which a replica retracts one component as a patch would. No retraction of that reference in the same
-/// transaction then detaches it, so the replica can add those that check it (docs/design/replica.md).
+/// transaction then detaches it, so the replica can add those that check it (docs/design/live-queries.md#replicas).
 pub const REMOVE_COMPONENT: &str = "annals.replica/remove";
 
 /// The last operation of a transaction of an import. Its maps then replace the attributes that they name, and nil removes
-/// a value (docs/design/writing.md#replacing-maps).
+/// a value.
 const REPLACE: &str = "annals.import/replace";
 
 /// Evaluates `tx_data` against `db`. Apply the result to `db` to get the database after the transaction.

@@ -2,7 +2,7 @@
 //!
 //! A segment is *lost* if every source has responded without an intact copy. It is *damage* already if the store has
 //! none, and another source has not responded. Both concern only the databases that refer to the segment. See
-//! docs/design/damage.md.
+//! docs/design/storage.md#damaged-databases.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

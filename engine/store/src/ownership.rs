@@ -1,4 +1,5 @@
-//! The files by which the copies of a cluster notice each other in a shared store (docs/design/store-ownership.md).
+//! The files by which the copies of a cluster notice each other in a shared store
+//! (docs/design/storage.md#store-ownership).
 //!
 //! ```text
 //! owners/<32 hex>/<16 hex>-<sequence>-<log index>-<period>    empty; a leader's mark, with its period in milliseconds

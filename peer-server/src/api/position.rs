@@ -1,5 +1,5 @@
 //! Finds out whether a database has a transaction that a client has seen, which a restore or a rollback can have lost
-//! (docs/design/positions.md).
+//! (docs/design/failures.md#positions).
 
 use std::sync::Arc;
 

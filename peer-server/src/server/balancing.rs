@@ -1,4 +1,5 @@
-//! Learns of the other peer servers, and moves live streams to those that have fewer. See docs/design/balancing.md.
+//! Learns of the other peer servers, and moves live streams to those that have fewer. See
+//! docs/design/failures.md#load-balancing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Decides whether this peer server is ready. See docs/design/health.md.
+//! Decides whether this peer server is ready. See docs/design/failures.md#readiness.
 //!
 //! A server whose store, databases, transactors or certificate fail can still serve some requests. It therefore becomes unready only
 //! while another peer server has none of these problems, so that a shared failure never empties a load balancer.

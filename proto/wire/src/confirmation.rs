@@ -1,4 +1,4 @@
-//! Decides whether the responses of some transactors confirm a leader (docs/design/confirmations.md).
+//! Decides whether the responses of some transactors confirm a leader (docs/design/reading.md#confirming-reads).
 
 use crate::v1::ConfirmResponse;
 

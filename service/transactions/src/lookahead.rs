@@ -1,4 +1,5 @@
-//! Fetches the segments of queued requests together, while the first one waits for its own (docs/design/writing.md).
+//! Fetches the segments of queued requests together, while the first one waits for its own
+//! (docs/design/writing.md#cache-misses).
 //!
 //! A writer evaluates a request as an attempt, which fails instead of waiting for a segment. Only then does it call
 //! [`fetch_ahead`], which *rehearses* the queued requests: it attempts them on the current value, and discards the results.

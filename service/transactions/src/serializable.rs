@@ -1,5 +1,6 @@
-//! Serializable transactions (docs/design/serializable.md): their tokens, the evaluation of their writes, and the check
-//! of their reads. Peer servers use this module for reads, and writers for commits. It keeps no state.
+//! Serializable transactions (docs/design/writing.md#serializable-transactions): their tokens, the evaluation of their
+//! writes, and the check of their reads. Peer servers use this module for reads, and writers for commits. It keeps no
+//! state.
 
 mod check;
 mod conflict;

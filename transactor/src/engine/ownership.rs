@@ -1,4 +1,4 @@
-//! What a leader knows about the other users of its shared store (docs/design/store-ownership.md).
+//! What a leader knows about the other users of its shared store (docs/design/storage.md#store-ownership).
 //!
 //! This is state only, without I/O or a clock. `indexing::ownership` reads the store and acts on the result.
 

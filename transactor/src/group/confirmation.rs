@@ -1,4 +1,4 @@
-//! This member's part in the confirmation of linearizable reads (docs/design/confirmations.md).
+//! This member's part in the confirmation of linearizable reads (docs/design/reading.md#confirming-reads).
 
 use annals_edn::Error;
 use annals_wire::db::incarnation_to_wire;

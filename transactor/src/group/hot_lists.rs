@@ -1,4 +1,4 @@
-//! The hot leaves that servers have reported to this member (docs/design/fetching.md).
+//! The hot leaves that servers have reported to this member (docs/design/reading.md#warming).
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

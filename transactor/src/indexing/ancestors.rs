@@ -1,7 +1,7 @@
 //! The *ancestors* in a shared store: the databases of another cluster from which those of this one were restored.
 //!
 //! They have the same data, which neither an excision nor a deletion here removes. The other cluster may only be stopped,
-//! so they are reported until an operator claims the store. See docs/design/store-ownership.md.
+//! so they are reported until an operator claims the store. See docs/design/storage.md#store-ownership.
 
 use std::collections::HashSet;
 

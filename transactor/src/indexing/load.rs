@@ -1,4 +1,4 @@
-//! Publishes the root of a bulk load, which a client has built and uploaded (docs/design/bulk-load.md).
+//! Publishes the root of a bulk load, which a client has built and uploaded (docs/design/storage.md#bulk-loads).
 
 use std::sync::Arc;
 use std::time::Duration;

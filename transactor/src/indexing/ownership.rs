@@ -1,5 +1,5 @@
 //! Keeps a cluster and a copy of its volumes from deleting each other's data in a shared store. See
-//! docs/design/store-ownership.md.
+//! docs/design/storage.md#store-ownership.
 //!
 //! The leader writes *marks*, and compares the marks and the root files in the store with its own state. It lists
 //! first, then has a majority confirm the state, and compares last, so that the state has everything that this cluster

@@ -1,5 +1,5 @@
 //! Looks after the damaged databases of one member: it repairs them when an intact copy appears, keeps them from pinning
-//! the log, and reports them. See docs/design/damage.md.
+//! the log, and reports them. See docs/design/storage.md#damaged-databases.
 //!
 //! It is a task of its own, so that its waits delay no other database. It is idle while there is no damage, and stops
 //! with the process.

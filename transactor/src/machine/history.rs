@@ -1,4 +1,5 @@
-//! What a member has applied, in a form that it can compare with another member. See docs/design/recovery.md.
+//! What a member has applied, in a form that it can compare with another member. See
+//! docs/design/failures.md#comparing-histories.
 //!
 //! Raft identifies an entry by its term and index. After members are restored from older copies, both can be used again
 //! for other entries. Two records distinguish such histories:

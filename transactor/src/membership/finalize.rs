@@ -1,4 +1,4 @@
-//! Raises the cluster version at an operator's request. See docs/design/cluster-version.md.
+//! Raises the cluster version at an operator's request. See docs/design/failures.md#cluster-version.
 
 use annals_edn::{Code, Error, counted};
 use annals_transport::auth::CLUSTER_VERSION;

@@ -1,4 +1,4 @@
-//! Keeps the writer's working set in the cache of every member (docs/design/fetching.md).
+//! Keeps the writer's working set in the cache of every member (docs/design/reading.md#warming).
 
 use std::sync::Arc;
 use std::time::Duration;

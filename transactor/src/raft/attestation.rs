@@ -1,5 +1,5 @@
 //! What a member can state about its term and its log without asking Raft's thread or another member. Linearizable reads
-//! are confirmed from these statements (docs/design/confirmations.md).
+//! are confirmed from these statements (docs/design/reading.md#confirming-reads).
 //!
 //! Safety depends on the order in which they are recorded, which is why openraft's metrics are not enough:
 //!

@@ -1,4 +1,4 @@
-//! Keeps members with different histories apart. See docs/design/recovery.md.
+//! Keeps members with different histories apart. See docs/design/failures.md#comparing-histories.
 //!
 //! Every request names an entry that its sender has applied, and greetings compare the histories in both directions.
 //! Two members that contradict each other exchange no Raft messages, so their histories are never merged. A member that

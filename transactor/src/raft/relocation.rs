@@ -1,4 +1,4 @@
-//! Moves a cluster to other addresses. See docs/design/recovery.md.
+//! Moves a cluster to other addresses. See docs/design/failures.md#comparing-histories.
 //!
 //! The addresses of the members are in the log, and only a quorum can change them there. A *relocation* is therefore
 //! recorded in the data directory of each stopped member. It overrides the log, and the next leader updates the log. Its

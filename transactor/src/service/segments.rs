@@ -44,7 +44,7 @@ const AHEAD: usize = 2;
 const TAIL_BYTES: usize = 1 << 20;
 /// How often the progress of an index job is reported to the leader.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// The request metadata with the id of an upload, in hexadecimal (docs/design/excision.md).
+/// The request metadata with the id of an upload, in hexadecimal (docs/design/storage.md#garbage-collection).
 const UPLOAD: &str = "annals-upload";
 /// The request metadata that ends it.
 const UPLOAD_ENDS: &str = "annals-upload-ends";

@@ -1,4 +1,4 @@
-//! Default reads, which must be linearizable (docs/design/confirmations.md).
+//! Default reads, which must be linearizable (docs/design/reading.md#confirming-reads).
 //!
 //! A client has the part of a peer server. It gives the attestations of the members to the production [`quorum_of`], and
 //! falls back to a read index. Any member then serves the read, as it would serve the peer server's feed.

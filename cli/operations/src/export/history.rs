@@ -1,5 +1,5 @@
 //! `annals export --history`: writes the log as dated transactions that recreate it in an empty database
-//! (docs/design/history-export.md).
+//! (docs/design/writing.md#imports-and-schema-files).
 //!
 //! [`translate`] turns each transaction of the log into the facts that must be stated, [`split`] divides it if it would be
 //! too large, and [`encode`] writes it, with the [`ids`] that the copy will allocate and the [`schema`] that it will have.

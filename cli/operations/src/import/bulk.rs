@@ -1,4 +1,5 @@
-//! The bulk path: builds the next root of a database in this process, and publishes it (docs/design/bulk-load.md).
+//! The bulk path: builds the next root of a database in this process, and publishes it
+//! (docs/design/storage.md#bulk-loads).
 //!
 //! [`target`] is the cluster or store, and [`scratch`] the temporary file. [`evaluate`] turns entity maps into
 //! transactions. [`mod@file`] loads a file, whose references [`links`] resolves, and [`sql`] a SQL database.

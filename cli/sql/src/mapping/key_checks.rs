@@ -1,4 +1,4 @@
-//! Entity specs that keep the columns of a foreign key in agreement with its reference (docs/design/sql-import.md).
+//! Entity specs that keep the columns of a foreign key in agreement with its reference.
 //!
 //! One spec checks a row that is written. Others check the referring rows when the key of their target changes: one for the
 //! target, and one for each further table that supplies a part of that key through a reference.

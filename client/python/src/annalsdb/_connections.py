@@ -1,6 +1,7 @@
 """The connections to the peer servers, and the probes that find silent ones. Nothing here waits for a server.
 
-docs/design/client-failover.md and docs/design/balancing.md describe the rules, which all client libraries share.
+docs/design/failures.md#silent-servers and docs/contract.md#load-balancing describe the rules, which all client
+libraries share.
 """
 
 import asyncio

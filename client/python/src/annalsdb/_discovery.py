@@ -1,6 +1,6 @@
 """Finds the other servers behind the endpoints of a busy client, without I/O or a clock.
 
-docs/design/balancing.md has the rules.
+docs/contract.md#load-balancing has the rules.
 """
 
 import math

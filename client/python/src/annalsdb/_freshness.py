@@ -16,7 +16,10 @@ ReadLevel = Literal["linearizable", "session"] | timedelta
 
 
 class Basis(NamedTuple):
-    """A state of a database and its history. Its text is a read token or a position; see docs/design/positions.md."""
+    """A state of a database and its history.
+
+    Its text is a read token or a position; see docs/design/failures.md#positions.
+    """
 
     incarnation: bytes = b""
     t: int = 0

@@ -1,4 +1,4 @@
-"""Serializable transactions as state machines without I/O. See docs/design/serializable.md."""
+"""Serializable transactions as state machines without I/O. See docs/design/writing.md#serializable-transactions."""
 
 import random
 import time

@@ -1,6 +1,8 @@
 /** The basis that a stream must reach before it responds. */
 
-/** A state of a database and its history. Its text is a read token or a position; see docs/design/positions.md. */
+/**
+ * A state of a database and its history. Its text is a read token or a position; see docs/design/failures.md#positions.
+ */
 export interface Basis {
   incarnation: Uint8Array;
   t: bigint;

@@ -1,5 +1,5 @@
 //! A bulk load: writes the root that follows a base after many transactions which only add facts, without novelty
-//! (docs/design/bulk-load.md).
+//! (docs/design/storage.md#bulk-loads).
 //!
 //! The caller evaluates transactions on [`Loader::db`], on any thread, and appends them in order. That value has only the
 //! base, so the loader checks what evaluation cannot: that the transactions do not collide. Every such failure is

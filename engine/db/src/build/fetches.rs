@@ -1,4 +1,4 @@
-//! Overlaps the fetches of the trees of a job (docs/design/fetching.md).
+//! Overlaps the fetches of the trees of a job (docs/design/reading.md#fetching-segments).
 //!
 //! A merge reads ahead within its tree. A small job has only a few leaves in each, so it starts those of all trees
 //! together, and holds them until it ends. A leaf that a lookup has read is then not fetched again for the merge.

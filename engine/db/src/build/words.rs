@@ -1,4 +1,4 @@
-//! Maintains the word indexes of `:db/fulltext` attributes (docs/design/search.md).
+//! Maintains the word indexes of `:db/fulltext` attributes (docs/design/reading.md#search).
 //!
 //! A job adds the strings of its novelty as a run, merged with the newest runs of similar size. A merge moves retracted
 //! facts to past runs, which searches of the present do not read. It holds at most three runs in memory, and the

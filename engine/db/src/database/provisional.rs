@@ -1,4 +1,5 @@
-//! Branches whose new entities get provisional ids, which are replaced at the commit (docs/design/serializable.md).
+//! Branches whose new entities get provisional ids, which are replaced at the commit
+//! (docs/design/writing.md#serializable-transactions).
 
 use annals_edn::{Code, Error};
 

@@ -1,4 +1,4 @@
-//! Restricted database values, in which a read policy hides datoms (docs/design/policies.md).
+//! Restricted database values, in which a read policy hides datoms (docs/design/access.md#row-level-policies).
 //!
 //! A restriction differs from a filter in three ways. No public method removes it, so every value that is derived from
 //! a restricted one is restricted. It does not depend on the view. And it is applied before filters, which therefore

@@ -1,4 +1,4 @@
-//! Full-text search in a database value (docs/design/search.md).
+//! Full-text search in a database value (docs/design/reading.md#search).
 //!
 //! The result is a function of the visible datoms. The word indexes only find the same candidates faster than a scan.
 

@@ -1,4 +1,5 @@
-//! Distinguishes transactions that have had the same t, before and after a rollback (docs/design/positions.md).
+//! Distinguishes transactions that have had the same t, before and after a rollback
+//! (docs/design/failures.md#positions).
 //!
 //! ```text
 //! 44 bits   the low bits of the instant, in milliseconds since 1970

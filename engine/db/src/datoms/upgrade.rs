@@ -1,4 +1,4 @@
-//! Whether a cluster can still be rolled back to 0.3.0 (docs/design/functions.md#bodies-of-030).
+//! Whether a cluster can still be rolled back to 0.3.0 (docs/design/writing.md#bodies-of-030).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,5 +1,5 @@
-//! The schema of every database at t 0. It is part of the format and is never stored. docs/design/ids.md describes the
-//! id layout.
+//! The schema of every database at t 0. It is part of the format and is never stored. docs/design/writing.md#entity-ids
+//! describes the id layout.
 //!
 //! It consists of the datoms that describe the built-in attributes, and the schema derived from them. It is not a
 //! transaction: t 0 is never committed and has no `:db/txInstant`. An empty database seeds its novelty with [`datoms`]

@@ -1,4 +1,4 @@
-//! The rules of checked references (docs/design/references.md).
+//! The rules of checked references (docs/design/writing.md#checked-references).
 //!
 //! Two properties of an attribute declare a rule. They are not built in: the first transaction that uses one installs it,
 //! so a database without rules is the same for earlier releases.

@@ -1,4 +1,4 @@
-//! Reads that start the fetches they need instead of waiting for them (docs/design/fetching.md).
+//! Reads that start the fetches they need instead of waiting for them (docs/design/reading.md#fetching-segments).
 //!
 //! During an *attempt*, a read of a segment that is not in memory starts its fetch and fails. The attempt is repeated
 //! when the segment has arrived, and then gets one dependent step further. [`overlapped`] does this for many independent

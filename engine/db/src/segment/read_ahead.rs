@@ -1,4 +1,4 @@
-//! Fetches ahead of a reader that knows which segments it reads next (docs/design/fetching.md).
+//! Fetches ahead of a reader that knows which segments it reads next (docs/design/reading.md#fetching-segments).
 
 use std::collections::VecDeque;
 use std::ops::Range as Steps;

@@ -1,4 +1,4 @@
-//! Which leaves of a new root take the place of those of an older one, for a cache (docs/design/fetching.md).
+//! Which leaves of a new root take the place of those of an older one, for a cache (docs/design/reading.md#warming).
 
 use std::cmp::Ordering;
 use std::ops::Range as Positions;

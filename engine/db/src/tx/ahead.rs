@@ -1,4 +1,4 @@
-//! Overlaps the point reads of a stage, once one of them has missed the cache (docs/design/writing.md).
+//! Overlaps the point reads of a stage, once one of them has missed the cache (docs/design/writing.md#cache-misses).
 //!
 //! A stage still takes its items in order, so its results and errors do not depend on the cache. Until the first miss,
 //! nothing here reads or allocates.

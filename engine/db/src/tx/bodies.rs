@@ -1,5 +1,5 @@
 //! Marks the bodies of stored functions with the rules that they are installed under, and checks them against those rules
-//! (docs/design/functions.md#bodies-of-030).
+//! (docs/design/writing.md#bodies-of-030).
 
 use std::sync::Arc;
 

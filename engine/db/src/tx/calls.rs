@@ -1,4 +1,5 @@
-//! Rejects a transaction in which a call of a stored function would lose an update (docs/design/functions.md).
+//! Rejects a transaction in which a call of a stored function would lose an update
+//! (docs/design/writing.md#calls-that-depend-on-each-other).
 //!
 //! Every call reads db-before. That is right only if it would return the same after the forms that precede it. Expansion
 //! logs the calls in [`Calls`], and the checks run when the datoms are known:

@@ -1,5 +1,5 @@
-//! Checks the existing data against the predicates, entity specs and composite keys that a transaction adds or changes
-//! (docs/design/writing.md#new-constraints). Earlier stages do that for uniqueness, cardinality and references.
+//! Checks the existing data against the predicates, entity specs and composite keys that a transaction adds or changes.
+//! Earlier stages do that for uniqueness, cardinality and references.
 
 mod rules;
 

@@ -1,5 +1,5 @@
 //! The interface to the evaluator of stored functions. Bodies are looked up here and run elsewhere
-//! (docs/design/functions.md).
+//! (docs/design/writing.md#stored-functions).
 //!
 //! It defines the trait that the query engine implements, and the arguments of a call, but not the grammar of bodies.
 //! The expansion and validation stages use it. [`Fuel`] bounds every call.

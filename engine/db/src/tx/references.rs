@@ -1,4 +1,5 @@
-//! Checks that every checked reference has its target after the transaction (docs/design/references.md).
+//! Checks that every checked reference has its target after the transaction
+//! (docs/design/writing.md#checked-references).
 //!
 //! That holds before the transaction, so only three things can break it: a new reference, a target that loses its
 //! identifying attribute, and a new rule. Only the last reads more than the entities that the transaction changes.

@@ -1,4 +1,4 @@
-//! Decides what reverting a transaction changes, and whether that is possible (docs/design/revert.md).
+//! Decides what reverting a transaction changes, and whether that is possible (docs/design/writing.md#reverts).
 //!
 //! This file selects the datoms to invert from the log, and rejects the transactions that can never be reverted.
 //! [`conflicts`] compares them with the present. The inverted datoms then pass through all later stages like stated

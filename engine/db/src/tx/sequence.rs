@@ -1,4 +1,4 @@
-//! Several writes as one transaction (docs/design/serializable.md).
+//! Several writes as one transaction (docs/design/writing.md#serializable-transactions).
 //!
 //! Each write is evaluated as a transaction of its own, on a branch with provisional ids. Their net effect then gets one
 //! t and the final ids. All writes together are subject to the limits of one transaction.

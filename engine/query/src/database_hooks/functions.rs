@@ -1,4 +1,4 @@
-//! Stored functions written in Datalog with templates (docs/design/functions.md).
+//! Stored functions written in Datalog with templates (docs/design/writing.md#stored-functions).
 //!
 //! This module implements [`annals_db::Functions`] for the transactor and for speculation. The transaction, not this
 //! module, looks up function bodies and expands forms. Compiled bodies are cached by their text. All work is bounded by

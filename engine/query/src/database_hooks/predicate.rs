@@ -1,4 +1,4 @@
-//! Predicates on datoms, which filters and policies share (docs/design/policies.md).
+//! Predicates on datoms, which filters and policies share (docs/design/access.md#row-level-policies).
 //!
 //! A predicate is compiled once ([`DatomPredicate`]), bound to a caller and a database value ([`BoundPredicate`]), and
 //! then evaluated on batches. Every predicate has a query that defines its meaning ([`call`], [`by_query`]). One that

@@ -1,4 +1,4 @@
-//! The functions that row-level policies are rewritten to call (docs/design/policies.md).
+//! The functions that row-level policies are rewritten to call (docs/design/access.md#row-level-policies).
 
 use annals_db::{Value, ValueType};
 use annals_edn::Error;

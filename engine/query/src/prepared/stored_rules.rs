@@ -1,4 +1,4 @@
-//! Decides by which rules the body of a stored function is interpreted (docs/design/functions.md#bodies-of-030).
+//! Decides by which rules the body of a stored function is interpreted (docs/design/writing.md#bodies-of-030).
 
 use annals_db::{Db, Function, Keyword, RuleChange};
 use annals_edn::{Code, Dialect, Error, Kind, body_mark, read_one};

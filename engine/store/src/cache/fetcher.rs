@@ -1,4 +1,4 @@
-//! Fetches many segments at once (docs/design/fetching.md).
+//! Fetches many segments at once (docs/design/reading.md#fetching-segments).
 //!
 //! A *request* is shared by everyone who wants its segment, and lives for as long as one of them holds it. The queues
 //! do not, so dropping a request cancels it. A reader that waits for a queued request runs it on its own thread.

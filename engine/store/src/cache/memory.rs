@@ -20,7 +20,7 @@ const EPOCHS_PER_CAPACITY: u64 = 32;
 const FETCH_SHARE: u64 = 4;
 /// The least memory for those, which is enough for 32 large leaves. A smaller cache does not account for all of it.
 const MIN_FETCH_BYTES: u64 = 16 << 20;
-/// The heat of a segment after one read (docs/design/fetching.md). Each new root of its database takes one away.
+/// The heat of a segment after one read. Each new root of its database takes one away.
 const FIRST_HEAT: u8 = 2;
 /// The heat after another read.
 pub(super) const FULL_HEAT: u8 = 4;

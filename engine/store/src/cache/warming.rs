@@ -1,4 +1,4 @@
-//! Keeps the memory cache warm across new roots, restarts and failovers (docs/design/fetching.md).
+//! Keeps the memory cache warm across new roots, restarts and failovers (docs/design/reading.md#warming).
 //!
 //! Warming fetches a list of leaves as background work. It never fails, and blocks for at most [`STEP_TIMEOUT`].
 

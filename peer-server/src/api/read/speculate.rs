@@ -1,5 +1,5 @@
 //! Speculative transactions: the database value that would result from transactions that are not committed
-//! (docs/design/speculation.md).
+//! (docs/design/reading.md#views-and-filters).
 //!
 //! The transactions are evaluated as on the writer, on a private branch that is discarded with the response. Any
 //! database value in a request can have them. Their number is limited, and each is subject to the transaction limits

@@ -1,4 +1,5 @@
-//! The headers of health checks with which clients and servers balance load. See docs/design/balancing.md.
+//! The headers of health checks with which clients and servers balance load. See
+//! docs/design/failures.md#load-balancing.
 
 /// In a response: an opaque name of the server.
 pub const SERVER_HEADER: &str = "annals-server";

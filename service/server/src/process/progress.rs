@@ -2,7 +2,7 @@
 //!
 //! An operation that hangs, fails or is slow starts a *stall*, and the next one that succeeds in time ends it. A stall
 //! alone does not show that another process would do better, so the watch also records when the resource was last
-//! known to be fast, for others to compare with their own stalls. See docs/design/health.md.
+//! known to be fast, for others to compare with their own stalls. See docs/design/failures.md#partial-failures.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

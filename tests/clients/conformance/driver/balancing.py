@@ -1,4 +1,7 @@
-"""The cases `balancing/…`, for docs/design/balancing.md. They wait for shares of the load, and never check a speed."""
+"""The cases `balancing/…`, for docs/contract.md#load-balancing.
+
+They wait for shares of the load, and never check a speed.
+"""
 
 import time
 from collections.abc import Callable

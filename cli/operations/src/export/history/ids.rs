@@ -1,4 +1,4 @@
-//! Predicts the ids that an empty database allocates while it imports a history (docs/design/ids.md).
+//! Predicts the ids that an empty database allocates while it imports a history (docs/design/writing.md#entity-ids).
 //!
 //! Both databases count upward, so the counters of entities map in runs. A complete history is a single run; each range of
 //! entities that is excised or hidden starts another.

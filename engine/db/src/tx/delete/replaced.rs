@@ -1,5 +1,4 @@
-//! Deletes the components that a transaction replaces, unless they have another owner afterward
-//! (docs/design/writing.md#replaced-components).
+//! Deletes the components that a transaction replaces, unless they have another owner afterward.
 
 use annals_edn::{Code, Dialect, Error};
 use rustc_hash::{FxHashMap, FxHashSet};

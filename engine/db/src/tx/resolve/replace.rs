@@ -1,4 +1,4 @@
-//! Completes the maps of a transaction that ends with [`crate::tx::REPLACE`] (docs/design/writing.md#replacing-maps).
+//! Completes the maps of a transaction that ends with [`crate::tx::REPLACE`].
 //!
 //! It runs after upsert, because only then the entity of each map is known. It retracts the values that a map does not
 //! repeat, and resolves nested maps without a key to the components that they describe.

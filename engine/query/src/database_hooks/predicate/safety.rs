@@ -1,4 +1,4 @@
-//! Makes a policy fail closed where a plain query would not (docs/design/policies.md).
+//! Makes a policy fail closed where a plain query would not (docs/design/access.md#failing-closed).
 //!
 //! A query compares values of different types, and matches `:db/ident` by its current value. Under a negation, either
 //! would let a mistyped claim or a rename grant access. [`flow`] finds out where the values of a predicate come from.

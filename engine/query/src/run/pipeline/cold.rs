@@ -1,4 +1,4 @@
-//! Saves round trips in a pipeline whose steps fetch segments (docs/design/fetching.md).
+//! Saves round trips in a pipeline whose steps fetch segments (docs/design/reading.md#fetching-segments).
 //!
 //! A batch of ascending entities needs only one or two new leaves of an attribute. A step that fetches therefore gets
 //! larger batches, and lookups of the same entities are fetched together. None of this runs before the first fetch.

@@ -1,5 +1,5 @@
 //! Gives a native query its one sensible meaning where Datomic's rules would give a constant outcome, and rejects it
-//! where there is none (docs/design/mistakes.md). It reads only the text and the schemas.
+//! where there is none (docs/design/planning.md#mistaken-queries). It reads only the text and the schemas.
 //!
 //! Reading order: [`types`] (what is known about a value), [`results`] (what functions return), [`inference`] (the types
 //! of variables), [`subqueries`], [`comparisons`] (the checks), [`conversion`] (of literals), [`edits`] (of the query),

@@ -1,4 +1,5 @@
-//! Decides how often a native query counts each row, and how many rows it may return (docs/design/aggregates.md).
+//! Decides how often a native query counts each row, and how many rows it may return
+//! (docs/design/planning.md#which-rows-an-aggregate-counts).
 //!
 //! The [`model`] of a conjunction has its variables, the functional [`dependencies`] between them, and the entity that
 //! holds each value. [`tables`] summarize rules, `or` and [`subqueries`] for it. From these, [`aggregates`] and [`windows`]

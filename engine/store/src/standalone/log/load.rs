@@ -1,5 +1,5 @@
-//! Commits the root of a bulk load (docs/design/bulk-load.md). It follows the protocol of a restore, with the segments of
-//! an existing database.
+//! Commits the root of a bulk load (docs/design/storage.md#bulk-loads). It follows the protocol of a restore, with the
+//! segments of an existing database.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Resolves the database values of a read in a serializable transaction (docs/design/serializable.md).
+//! Resolves the database values of a read in a serializable transaction
+//! (docs/design/writing.md#serializable-transactions).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! What a server tells its clients about itself and its replicas, and when it asks them to reconnect so that their load
-//! can move. See docs/design/balancing.md.
+//! can move. See docs/design/failures.md#load-balancing.
 
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicUsize;

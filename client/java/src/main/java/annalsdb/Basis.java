@@ -9,8 +9,8 @@ import java.util.Optional;
 import java.util.regex.Pattern;
 
 /**
- * A state of a database and its history. Its text is a read token or a position; see docs/design/positions.md. The mark
- * distinguishes the transactions that have had this t, and is 0 if it is unknown.
+ * A state of a database and its history. Its text is a read token or a position; see docs/design/failures.md#positions.
+ * The mark distinguishes the transactions that have had this t, and is 0 if it is unknown.
  */
 record Basis(ByteString incarnation, long t, long mark) {
     private static final Pattern TOKEN = Pattern.compile("([0-9a-f]{32})\\.([0-9]{1,19})(?:\\.([0-9a-f]{16}))?");

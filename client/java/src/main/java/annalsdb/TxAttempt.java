@@ -10,7 +10,10 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
-/** The client's side of docs/design/serializable.md: the state of one attempt, and the loop that retries. */
+/**
+ * The client's side of docs/design/writing.md#serializable-transactions: the state of one attempt, and the loop that
+ * retries.
+ */
 final class TxAttempt {
     private static final long MAX_BACKOFF_MILLIS = 50;
 
