@@ -1,4 +1,8 @@
 //! The options of a peer that loads databases on demand (docs/design/reading.md#loading-databases).
+//!
+//! The feed sends the whole catalog, so listings and `DB_NOT_FOUND` need no transactor. The bound counts databases and
+//! not bytes, because segments have their own cache, the transactors bound the novelty, and the rest is similar for all
+//! databases.
 
 /// How many databases a peer keeps in memory; see [`Peer::start_on_demand`](crate::Peer::start_on_demand).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! The latest position that a client has seen of each database. Session reads request at least that position, which
 //! makes them monotonic. It goes back only after a rollback (docs/design/failures.md#positions).
+//!
+//! A call that records its position without a floor is still correct, because a server accepts a lost position.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};

@@ -4,6 +4,8 @@
 //! A replacement is checked by `[:db/cas e a base value]`. That cannot retract, so a retraction is checked by the pair
 //! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values. That pair
 //! would detach a component, so one that a patch removes has [`REMOVE_COMPONENT`] as the second operation.
+//!
+//! Equal new values are a conflict too, because both may be increments. The values of a set merge, and are not checked.
 
 use annals_db::REMOVE_COMPONENT;
 use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value};

@@ -3,6 +3,11 @@
 //! A draft has one component per edit, with the entity, the attribute, the base value and the new value in one string.
 //! Queries on the database therefore do not see it. Its view is the database with the edits as one speculation, and its
 //! commit is one transaction under the committer's rights. An entity that a draft creates is a tempid.
+//!
+//! The commit checks each base value and the draft's revision. Edits do not check the revision, or those of different
+//! values would conflict. Every edit overwrites it, so the committer's own pending edit can hide a collaborator's. Such
+//! a commit waits for the outcome of that edit, and is rejected if the confirmed draft has other edits than it has
+//! seen.
 
 mod edit;
 mod revision;

@@ -3,6 +3,9 @@
 //! After a rollback, a server assigns the lost ids again. A transaction therefore carries a point of the history at which
 //! all entities that it names existed, and the server rejects it unless it has that point. The earlier the point, the
 //! more likely it survives, so a replica remembers when it first saw each range of ids.
+//!
+//! Times could not replace points, because a restored copy can run next to the original, and clocks can go back. An
+//! edit from before the first connection has no point, and is sent to whichever database has the name.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,8 @@
 //! A *field* is an attribute of an entity. The rest of a transaction is its forms without the fields that conflict or
 //! that the resolution sets. Applications also return a whole replacement, so a resolution that creates an entity or
 //! calls a function takes the place of all forms that do.
+//!
+//! A resolution is a new entry of the queue that is removed together with its rejection, so no crash loses both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Finds out whether a database has a transaction that a client has seen, which a restore or a rollback can have lost
 //! (docs/design/failures.md#positions).
+//!
+//! A read never fetches a segment for a mark. If the transaction is only in the index, it compares the instant alone.
 
 use std::sync::Arc;
 

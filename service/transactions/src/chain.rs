@@ -1,4 +1,12 @@
 //! Ordering within a stream of transactions: a request that does not commit cancels all later ones.
+//!
+//! A rejection is based on a speculative value, so it is held until that value commits, and the later requests of the
+//! chain wait. If the value never commits, they are all evaluated again. Any response other than a commit ends the
+//! chain permanently. Otherwise a follower could reject one request, become the leader, and commit the next one out of
+//! order.
+//!
+//! After a client resumes, a transaction id may still be queued from the old call. The new stream waits for its outcome
+//! before it submits anything else.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

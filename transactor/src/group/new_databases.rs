@@ -2,6 +2,10 @@
 //!
 //! Grants refer to databases by name. A new database would therefore inherit the grants of a deleted one, and a copy
 //! would escape the policies of its source.
+//!
+//! A restore keeps the grants of a deleted database only if it is of the same incarnation. The name does not prove
+//! that, because another tenant may have had it earlier. A copy inherits the sources of its source, and if one is
+//! unknown, it may hold the data of any database.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};

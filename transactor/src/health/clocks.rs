@@ -1,4 +1,8 @@
 //! Compares this member's wall clock with those of the others, and finds timestamps that a wrong one has left.
+//!
+//! A member records each other clock as an offset from its own monotonic clock, and derives the range of offsets that
+//! no majority contradicts. The writer checks its wall clock against that range in every turn, so a step is caught
+//! before the next transaction, and not only by the next report.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! The connections of a process close when it exits, and its host then refuses new ones. Both are evidence that a
 //! timeout cannot give. A leader that is only silent is replaced after the election timeout.
+//!
+//! The follower releases the leader's lease, and the voters start pre-votes in the order of their ids. A pre-vote needs
+//! a majority without a lease, so a follower that is mistaken disturbs nothing. Linearizable reads never use the lease.
 
 use std::time::Duration;
 

@@ -6,6 +6,12 @@
 //! wrote before the listing. Every deletion of data in a shared store follows a successful [`verify`].
 //!
 //! It never affects reads, writes or adoption. Its task is idle on a follower, and stops with the process.
+//!
+//! Without a conflict, the leader still deletes nothing until every other mark has been unchanged for three of its
+//! periods. A conflict is recorded in a file, because the marks lose the evidence once the copy's log has grown past
+//! the original's. That file also stops the collections of unrelated clusters in the store, because a root whose number
+//! is taken is adopted without a root file, and its segments look like garbage to them. A corrupt root file is damage,
+//! and not a conflict.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

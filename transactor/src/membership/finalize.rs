@@ -1,4 +1,14 @@
 //! Raises the cluster version at an operator's request. See docs/design/failures.md#cluster-version.
+//!
+//! | Version | Adds |
+//! |---|---|
+//! | 2 | Access rules, policies and sealed tokens |
+//! | 3 | The reserve for small databases, snapshots without deleted databases, and stored word indexes |
+//! | 4 | Checked references and bulk loads |
+//! | 5 | Fences, timelines in snapshots, and levels of transaction ids |
+//! | 6 | Records of former policies, copies and deleted databases, and the current rules for all stored functions |
+//!
+//! A leader raises a version below 5 automatically, so only the replay of stored entries meets the older ones.
 
 use annals_edn::{Code, Error, counted};
 use annals_transport::auth::CLUSTER_VERSION;

@@ -3,6 +3,9 @@
 //! The addresses of the members are in the log, and only a quorum can change them there. A *relocation* is therefore
 //! recorded in the data directory of each stopped member. It overrides the log, and the next leader updates the log. Its
 //! id is part of every Raft request, so members communicate only if they were relocated to the same list.
+//!
+//! Rewriting the addresses in the log instead would give members different entries under the same id. The id covers the
+//! configured list, because the logs of the members may differ.
 
 use std::collections::BTreeMap;
 use std::path::Path;

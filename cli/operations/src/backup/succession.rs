@@ -2,6 +2,9 @@
 //!
 //! Both depend on descent. The incarnation of a restored database names its ancestor, and a cluster records the backup that
 //! it has restored in full, so that it remains the successor whatever it deletes or changes afterwards.
+//!
+//! Descent alone cannot distinguish a database that was deleted after a restore from one that an interrupted restore
+//! never reached. The record is in the cluster, because a mark in the location would need write access to it.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -3,6 +3,8 @@
 //! Three stages overlap: asking which segments are missing, reading those, and sending them in batches. The size of a batch
 //! follows the speed of the link, so that each takes a few seconds. Its response is then a sign of progress, and an
 //! interruption loses little.
+//!
+//! A client cannot see how far the data of a call has got, because the kernel and proxies buffer megabytes.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -5,6 +5,18 @@
 //! too large, and [`encode`] writes it, with the [`ids`] that the copy will allocate and the [`schema`] that it will have.
 //! The log is read twice. The first pass finds the rules that a replay could violate, and the second moves them to the
 //! end ([`deferred`]), where [`backfill`] orders the composites.
+//!
+//! ```text
+//! {:annals/history 1 :schema-flexibility :write}
+//! [{:db/id 8796093022210 :db/txInstant #inst "2021-02-01"} {:db/id "13194139534312" :bin/count 10}]
+//! [{:db/id 8796093022211 :db/txInstant #inst "2021-03-01"} [:db/retract 13194139534312 :bin/count 10]]
+//! {:annals/end true}
+//! ```
+//!
+//! A transaction states its datoms with the attribute names of its time, and omits what the database derives: composite
+//! tuples, replaced values and the lists of installed attributes. The source is the log, because the history view omits
+//! values without history. Excisions are not replayed, because each would start an index job to erase data that the
+//! copy never had.
 
 mod backfill;
 mod deferred;

@@ -3,6 +3,10 @@
 //!
 //! [`target`] is the cluster or store, and [`scratch`] the temporary file. [`evaluate`] turns entity maps into
 //! transactions. [`mod@file`] loads a file, whose references [`links`] resolves, and [`sql`] a SQL database.
+//!
+//! The transaction that begins the run of an import is part of the load, so a killed load has not begun. Rejected
+//! records, and the constraints at the end of an export, are sent as transactions after the load. A record that was
+//! rejected must be rejected in the same way by the finished database, or the load is abandoned.
 
 mod evaluate;
 mod file;

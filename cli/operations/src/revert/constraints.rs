@@ -4,6 +4,9 @@
 //! states. A *suspension* is a transaction that retracts those constraints. It is recorded as a revert of t 0, and its
 //! restoration as a revert of the suspension, so a later run finds and completes it. Constraints that the data from
 //! before the range violates could not be restored, so they are never suspended.
+//!
+//! Exempting the reverts instead would leave data that violates a declared constraint, and one transaction for the
+//! whole range would have no bound on its size.
 
 use annals_edn::{Code, Edn, Error, Kind, read_one};
 

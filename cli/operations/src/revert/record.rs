@@ -2,6 +2,9 @@
 //!
 //! A revert can itself be reverted, and its original be reverted again, so each t has a numbered series of ids. Two
 //! processes that revert a transaction use the same id, so only one revert is committed.
+//!
+//! Checking the facts would not be enough, because a value can alternate. Only the command uses these ids, so a revert
+//! by an application is an ordinary transaction of a range.
 
 use annals_client::TxId;
 use annals_edn::{Code, Error};

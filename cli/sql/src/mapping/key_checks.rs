@@ -2,6 +2,9 @@
 //!
 //! One spec checks a row that is written. Others check the referring rows when the key of their target changes: one for the
 //! target, and one for each further table that supplies a part of that key through a reference.
+//!
+//! Dropping the columns would lose a key that is partly `NULL`, the identity of a row, and the equality of a shared
+//! column. A schema property that derives the reference from them would accept more writes, but needs a new format.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 // The credential of this tab, and whether the server accepts it and can be reached.
+//
+// Tabs pass the credential to each other, and each keeps it in its session storage. Local storage would keep it after
+// the last tab has closed. The cost is that any page of the origin can request it.
 import { useSyncExternalStore } from "react";
 import { clearSession, store, stored } from "./storage.ts";
 

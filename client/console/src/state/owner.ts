@@ -1,5 +1,7 @@
 // What a tab keeps belongs to the principal who has entered it: drafts, and the addresses that contain them.
 // Another principal can sign in to the same tab after a credential has expired.
+//
+// Clearing the tab at that point would lose the input of a user who only renews the credential.
 import { useEffect } from "react";
 import { reportStorage } from "../api/session.ts";
 import { hasUnsaved, store, stored } from "../api/storage.ts";

@@ -6,6 +6,9 @@
 //! `UNSUPPORTED`, and its message is the reason. Memory is bounded, apart from one entry per leaf and per transaction id.
 //!
 //! [`runs`] sorts the datoms in chunks, and [`merge`] joins the chunks.
+//!
+//! The builder of index jobs would rewrite the leaves of AVET for every chunk. Duplicates are not merged, because that
+//! would have to retract values at the right t, and decide which later records they conflict with.
 
 mod merge;
 mod runs;

@@ -3,6 +3,11 @@
 //! A job adds the strings of its novelty as a run, merged with the newest runs of similar size. A merge moves retracted
 //! facts to past runs, which searches of the present do not read. It holds at most three runs in memory, and the
 //! documents of retracted facts. [`runs`] writes the runs and the tree.
+//!
+//! Each attribute has its own index, so any set of them can be searched together, and a policy can hide one. The index
+//! has whole words and no positions: stemming is an option of a search, and a phrase is checked in the string. It
+//! records the versions of the Unicode tables that define a word. A process with other tables scans instead, and its
+//! next job rebuilds the index.
 
 mod runs;
 

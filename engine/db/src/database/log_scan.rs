@@ -4,6 +4,9 @@
 //! without history, and the retractions of excised facts. Other views also lack what was retracted later. Wherever a datom
 //! may be one of these, it is looked up in the index, so the rows are exactly those of a scan. The caller applies
 //! restrictions, filters and pending excisions.
+//!
+//! A committed transaction never changes, so reading one adds only those lookups to a read set. A range that is open to
+//! the future records its attribute.
 
 use std::ops::{Range as Rows, RangeInclusive};
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! They are kept in one short run, which readers apply to the fold, so that a write does not invalidate it. Readers
 //! extend the run to their basis and share the result.
+//!
+//! A fold cannot be updated in place, because older values share it, and an insertion would move half of its rows.
 
 use std::sync::Arc;
 

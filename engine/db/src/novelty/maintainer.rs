@@ -2,6 +2,10 @@
 //!
 //! While a maintainer is attached, readers request that work instead of doing it. The thread belongs to the owner of
 //! the timeline, which calls `Db::maintain` when it is woken. An owner that is also the reader polls instead.
+//!
+//! The writer sorts the events of a large transaction itself, because a reader that arrives before the maintainer would
+//! have to wait for that sort or repeat it. Sorting a few events costs no more than waking a thread, so readers do
+//! that.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

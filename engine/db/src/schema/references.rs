@@ -2,6 +2,9 @@
 //!
 //! Two properties of an attribute declare a rule. They are not built in: the first transaction that uses one installs it,
 //! so a database without rules is the same for earlier releases.
+//!
+//! A new built-in attribute would add facts at t 0, so two releases would return different results at one basis. The
+//! target is a keyword and not a reference, so that it can name an attribute of the same transaction.
 
 use std::sync::LazyLock;
 

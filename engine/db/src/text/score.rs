@@ -2,6 +2,18 @@
 //!
 //! The statistics come from the candidates alone. Hidden strings therefore have no influence on a score, and neither has a
 //! write that contains none of the terms.
+//!
+//! With the candidates C, of which `df` have a term:
+//!
+//! ```text
+//! N     = |C| + 10 * the smallest df
+//! idf   = ln(1 + (N - df + 0.5) / (df + 0.5))
+//! tf    = sum over strings of weight * occurrences / (0.25 + 0.75 * words / mean words in the attribute's candidates)
+//! score = sum over terms of boost * idf * tf / (tf + 1.2)
+//! ```
+//!
+//! A prefix, a fuzzy word or a stem is one term. A scored search runs once and is joined afterwards, so C does not
+//! depend on the plan.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,10 @@
 //! Checks the existing data against the predicates, entity specs and composite keys that a transaction adds or changes.
 //! Earlier stages do that for uniqueness, cardinality and references.
+//!
+//! A *rule* is an attribute, a test for the entities that have it, and the bodies of all functions that the test can
+//! call. Each rule that is new, or has another body, is evaluated on db-after. With `[:db/checked t]`, only the
+//! entities in the log after `t` are tested, which makes a check outside the writer atomic. The t of the transaction
+//! itself skips the test, which the replay of a history needs.
 
 mod rules;
 

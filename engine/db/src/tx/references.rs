@@ -3,6 +3,11 @@
 //!
 //! That holds before the transaction, so only three things can break it: a new reference, a target that loses its
 //! identifying attribute, and a new rule. Only the last reads more than the entities that the transaction changes.
+//!
+//! Under a policy, targets are looked up in what the caller can read, but the check of a deletion reads all references.
+//! A hidden one therefore blocks the deletion, whatever its rule. The alternatives would change data that the caller
+//! cannot see, or break the invariant. A visible reference that is asserted again is not checked, so that a caller can
+//! write back an entity that it has read.
 
 use std::cell::OnceCell;
 use std::ops::Bound;

@@ -3,6 +3,11 @@
 //! This file selects the datoms to invert from the log, and rejects the transactions that can never be reverted.
 //! [`conflicts`] compares them with the present. The inverted datoms then pass through all later stages like stated
 //! ones, so constraints and write policies need no special case.
+//!
+//! A partial revert would be a wrong result. The inverse of what an excision has left could retract a new value and
+//! restore nothing, and a caller with a policy must be able to read every change. A transaction that has lost only its
+//! annotations stays revertible. Changes of the schema are not reverted, because an attribute cannot be uninstalled,
+//! and the rest would bypass the checks of a migration.
 
 mod conflicts;
 mod definitions;

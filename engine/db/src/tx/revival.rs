@@ -3,6 +3,8 @@
 //!
 //! An entity is deleted if it has lost its last fact, and its history has not been excised since. An id that never had facts is not
 //! deleted, even if it is allocated or referred to.
+//!
+//! References are no evidence that an entity exists, because a deletion under a policy leaves the hidden ones.
 
 use std::cell::OnceCell;
 use std::ops::Bound;

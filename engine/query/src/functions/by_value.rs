@@ -1,5 +1,8 @@
 //! The comparisons of a native query whose operands can have different types, which only a row reveals. Numbers are
 //! compared by value, and a string that meets an instant is read as one. Both also apply to the elements of tuples.
+//!
+//! These comparisons bound no index. A join on them hashes or sorts a key that is the same for all values that they
+//! could find equal.
 
 use annals_db::Value;
 use annals_edn::{Code, Error};

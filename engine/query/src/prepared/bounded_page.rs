@@ -2,6 +2,9 @@
 //!
 //! A first run, which is not recorded, finds the first sort key of the page's last row. The query with a predicate that
 //! excludes all later keys has the same result for as long as its own reads are unchanged, whatever its plan.
+//!
+//! The read set is narrow only if the plan starts from the range of the sort key, so the planner prefers that start
+//! unless it is much slower.
 
 use std::sync::Arc;
 

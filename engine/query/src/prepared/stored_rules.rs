@@ -1,4 +1,13 @@
 //! Decides by which rules the body of a stored function is interpreted (docs/design/writing.md#bodies-of-030).
+//!
+//! | Body | Before finalization, and in a replica | Afterwards, and in a standalone store |
+//! |---|---|---|
+//! | Marked | Native dialect | Native dialect |
+//! | Unmarked and unaffected | Compatible dialect | Native dialect |
+//! | Unmarked and affected | Compatible dialect | `OUTDATED_FUNCTION` |
+//!
+//! A body is *affected* if only the compatible dialect accepts it, or if validation records a departure. That depends
+//! on the schema, so it is decided whenever the body is prepared.
 
 use annals_db::{Db, Function, Keyword, RuleChange};
 use annals_edn::{Code, Dialect, Error, Kind, body_mark, read_one};

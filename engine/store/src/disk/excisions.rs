@@ -2,6 +2,9 @@
 //!
 //! Any leaf that a database no longer needs may hold such data. Its header names the database that wrote it, which for a
 //! restored or forked database can be another one.
+//!
+//! A leaf that a new root has replaced is not written again for a while, because a read of the old root would bring
+//! excised data back.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::{self, File};

@@ -4,6 +4,9 @@
 //! an update waits only until the first response with a later t, or until nothing that could be in it is in flight.
 //!
 //! If the outcome of a transaction is unknown, the stream ends, and the client resends it on the next one.
+//!
+//! A resent or delayed copy of a rejected transaction must not commit. The server therefore commits an empty
+//! transaction with its id before it forwards the next. If a copy wins, its report is the outcome.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

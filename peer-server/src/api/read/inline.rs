@@ -6,6 +6,8 @@
 //!
 //! A job notices that only between steps. One step can still be long, such as a pull of a million references, so all reads
 //! run on workers for a while after that has happened.
+//!
+//! Entity reads never run inline, because nothing can abandon one while it follows components or reverse references.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::Ordering::Relaxed;

@@ -3,6 +3,9 @@
 //! Concurrent transactions share one `TransactMany` call, because the per-call overhead of headers, tasks and system
 //! calls is most of the cost of a small transaction. If the server does not support that call, or the call is full,
 //! each transaction uses its own.
+//!
+//! `Multiplex`, which the other libraries use, cannot replace this call between servers. It runs fewer calls at once,
+//! discards a large report, and cancels its calls when the stream ends.
 
 use std::collections::HashMap;
 use std::mem;

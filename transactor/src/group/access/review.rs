@@ -2,6 +2,8 @@
 //!
 //! The state machine applies what the review returns, and knows none of its rules. A later release can therefore change
 //! them, and still replay old entries as they were applied.
+//!
+//! A certificate is recorded when it loses a policy, and not when it gets one, so existing grants need no migration.
 
 use annals_edn::{Code, Error};
 use annals_server::auth::guard_policy;

@@ -2,6 +2,9 @@
 //!
 //! Both databases count upward, so the counters of entities map in runs. A complete history is a single run; each range of
 //! entities that is excised or hidden starts another.
+//!
+//! Keeping the original ids would need a placeholder for each hidden entity, so a tenant's export would grow with the
+//! data of the others.
 
 use std::collections::{BTreeMap, HashMap};
 

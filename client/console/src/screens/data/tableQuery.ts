@@ -1,4 +1,6 @@
 // The Datalog behind a table. Its rows are the entities that have any attribute of a namespace.
+//
+// An `or` would read all of these attributes, so a subquery reads only the first entities of each.
 import type { Reader } from "../../api/reader.ts";
 import { labelAttributes } from "../../model/labels.ts";
 import { loadTargets, type Relation } from "../../model/relations.ts";

@@ -1,5 +1,9 @@
 //! Finds the changes that the reads of a call do not reveal as lost: those of a function and its nested call, those of the
 //! rows of one template, and those that a built-in operation does not see.
+//!
+//! The rows of one template come from one query, so running the call again reveals nothing about them. The compiler
+//! instead adds to the query the sources of each value that is computed from an old one. Equal writes with different
+//! sources are rejected if the call would return something else after them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,9 @@
 //! Deletes the components that a transaction replaces, unless they have another owner afterward.
+//!
+//! After tempids are resolved, each component that a patch removes or a new value supersedes is a *candidate*. It is
+//! deleted unless the transaction retracts that reference explicitly, or an owner remains that is not one of its own
+//! components. Its components then become candidates, so one that has moved to the new component survives. Schema
+//! elements and transactions are never deleted in this way.
 
 use annals_edn::{Code, Dialect, Error};
 use rustc_hash::{FxHashMap, FxHashSet};

@@ -2,6 +2,9 @@
 //!
 //! Reverts are expanded after all other forms, oldest first, and the first rejection ends the stage. Repeating the form
 //! therefore reads the log no more often.
+//!
+//! A revert cannot be split, so the largest one does not count against the limits. Its committed original bounds its
+//! size.
 
 use annals_edn::{Code, Edn, Error, Node};
 

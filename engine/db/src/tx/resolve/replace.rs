@@ -2,6 +2,13 @@
 //!
 //! It runs after upsert, because only then the entity of each map is known. It retracts the values that a map does not
 //! repeat, and resolves nested maps without a key to the components that they describe.
+//!
+//! Such a map resolves to an equal old component, or else rewrites one that nothing else needs, or else is new. The ids
+//! ascend in the order of the maps, because that is how a pull returns them.
+//!
+//! A patch would not do, because it needs an existing entity and recreates all its components. An importer that
+//! compared the entities itself would have to retry after concurrent writes, and could not send the same bytes when it
+//! resumes.
 
 use std::cell::OnceCell;
 use std::collections::hash_map::Entry;

@@ -2,6 +2,18 @@
 //!
 //! Only the present state counts, so a change that was itself undone is not a conflict. Every fact is read through the
 //! caller's policy, so a hidden one is neither named nor noticed.
+//!
+//! Facts alone would leave half an entity, so entities are checked too:
+//!
+//! | The transaction | The entity must |
+//! |---|---|
+//! | Created it | Have no other fact, and no reference that was added later |
+//! | Deleted it | Have no fact |
+//! | Retracted a fact of it or a reference to it | Still exist |
+//! | Detached it as a component | Have no later owner |
+//!
+//! The log does not record which case applies. Usually the id or an older current fact decides. Otherwise the entity is
+//! read as of the transaction, and where history is dropped, the later log is scanned.
 
 use std::cell::Cell;
 

@@ -4,6 +4,8 @@
 //! such write has. A writer reads only a short part of that. If it is not enough, the evaluation fails and leaves its scans in
 //! [`LogScans`]. The writer then runs them on another thread, and evaluates the request again. Committed transactions never
 //! change, so that evaluation reads only those that have followed.
+//!
+//! A scan has no limit, because unrelated writes would then make a revert expire.
 
 use std::sync::atomic::Ordering;
 

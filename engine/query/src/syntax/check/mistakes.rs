@@ -5,6 +5,11 @@
 //! of variables), [`subqueries`], [`comparisons`] (the checks), [`conversion`] (of literals), [`edits`] (of the query),
 //! [`usage`] (what inputs must be), [`literals`] (nil and variables in literals), [`joins`] (unjoined variables),
 //! [`spelling`] and [`columns`] (the types in the header of a result).
+//!
+//! Nothing is checked about a value of unknown type, such as the result of a function without a listed one. The
+//! elements of a tuple are known only if it is the value of an attribute, or a call builds it. Those of a collection
+//! are known to be references only if a subquery returns it, or one call lists them. A subquery is checked in advance
+//! only if it and its rules are literals.
 
 mod columns;
 mod comparisons;

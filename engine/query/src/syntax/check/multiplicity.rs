@@ -5,6 +5,12 @@
 //! holds each value. [`tables`] summarize rules, `or` and [`subqueries`] for it. From these, [`aggregates`] and [`windows`]
 //! choose the variables that keep equal values apart, which [`rewrite`] adds, or reject the query with [`hints`].
 //! [`departures`] has the other differences from 0.3.0. Only the text and the schema are read.
+//!
+//! Dependencies come from cardinality, uniqueness, components, composites and functions. Some hold only where an
+//! `optional` has matched, or within each branch of an `or`. Those suffice to accept a query, but not to omit a
+//! variable from `:with`. Each aggregate must pass on its own, so one cannot multiply another. A recursive rule has no
+//! dependencies through its own calls, and two branches of an `or` that yield the same entity and value yield one row,
+//! as in `UNION`.
 
 mod aggregates;
 mod departures;

@@ -3,6 +3,9 @@
 //! A query allocates and frees many blocks of a few kilobytes, on which the C library's allocator spends a third of its
 //! time. mimalloc is faster, but hands out all other blocks of a page before it reuses a freed one, so most allocations of
 //! a short request miss the CPU cache. This cache returns the block that was freed last.
+//!
+//! Without it, a server needs 7% more CPU time: the geometric mean of five workloads of `tests/bench/oltp/run` with 1
+//! and 16 clients, each the median of five alternating runs.
 
 #![expect(unsafe_code, reason = "an allocator has no safe interface")]
 

@@ -1,4 +1,7 @@
 //! Decides when the client of a connection is asked to reconnect, so that a load balancer can choose again.
+//!
+//! HTTP/1.1 can announce a close only in a response, and a request that crosses any other close fails. An idle
+//! connection therefore stays open until its next response or its idle timeout.
 
 use std::future::pending;
 use std::hash::{BuildHasher, RandomState};

@@ -1,5 +1,7 @@
 //! Copies the filters that keep or drop whole partitions of a window in front of it. With `:partition-by ?shop`, a later
 //! `[(= ?shop 7)]` then selects the rows of one shop before they are sorted, possibly from an index.
+//!
+//! A filter that can fail is not copied. An error in a partition that a copied filter drops is not reported.
 
 use annals_db::Cardinality;
 use annals_edn::Node as Form;

@@ -3,6 +3,9 @@
 //! An order of nodes can express such a join only by multiplying rows and then filtering them. The nodes of the multiplied
 //! side are therefore taken out of the order and evaluated once. The filters between both sides select the candidates of
 //! each row, and still run afterwards, so they alone decide what matches.
+//!
+//! A cross product is always replaced, because its estimates are often guesses. A lookup by another key is replaced
+//! only if that is estimated to halve the time, and never in a subscription, which would watch all rows.
 
 use std::sync::Arc;
 

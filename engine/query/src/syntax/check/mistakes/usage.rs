@@ -2,6 +2,8 @@
 //!
 //! A value is rejected only if it suits none of its uses, because the branches of an `or` can be meant for different
 //! types. Nothing is expected of a value whose type the query tests.
+//!
+//! An input is only tested here. Converting it would make the result show another value than the caller passed.
 
 use std::fmt;
 
