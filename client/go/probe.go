@@ -2,7 +2,7 @@ package annals
 
 // This file has the periodic check of a pool. Its probes find silent connections
 // (docs/design/failures.md#silent-servers), and tell the router where each route leads
-// (docs/contract.md#load-balancing).
+// (docs/design/failures.md#load-balancing).
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package annals
 
-// This file chooses the route of each call. All client libraries share the rules, which docs/contract.md#load-balancing
-// describes.
+// This file chooses the route of each call. All client libraries share the rules, which
+// docs/design/failures.md#load-balancing describes.
 
 import (
 	"cmp"

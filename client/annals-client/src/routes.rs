@@ -2,7 +2,7 @@
 //! name or a load balancer.
 //!
 //! This module does no I/O, and is given the time. All client libraries share its rules, which
-//! `docs/contract.md#load-balancing` describes. Only this one stays with a single server until it is busy.
+//! `docs/design/failures.md#load-balancing` describes. Only this one stays with a single server until it is busy.
 
 mod discovery;
 #[cfg(test)]

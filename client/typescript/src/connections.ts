@@ -1,6 +1,6 @@
 /**
  * The connections to the peer servers, and the probes that find silent ones and identify the others. All client libraries
- * share the rules, which are in docs/design/failures.md#silent-servers and docs/contract.md#load-balancing.
+ * share the rules, which are in docs/design/failures.md#silent-servers and docs/design/failures.md#load-balancing.
  */
 import type { EventEmitter } from "node:events";
 import { Metadata, status, type Client, type ServiceError } from "@grpc/grpc-js";

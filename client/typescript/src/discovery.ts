@@ -1,6 +1,6 @@
 /**
  * Decides when a client looks for more servers, and which routes it keeps. It has no I/O. See
- * docs/contract.md#load-balancing.
+ * docs/design/failures.md#load-balancing.
  */
 import { Route, type Endpoint, type Routes } from "./routes.js";
 

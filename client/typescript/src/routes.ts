@@ -1,6 +1,6 @@
 /**
  * The ways to the peer servers, and the choice among them. It has no I/O. The rules are in
- * docs/contract.md#load-balancing.
+ * docs/design/failures.md#load-balancing.
  */
 
 /** A route that has failed is skipped for this long. */

@@ -1,6 +1,6 @@
 """The connections to the peer servers, and the probes that find silent ones. Nothing here waits for a server.
 
-docs/design/failures.md#silent-servers and docs/contract.md#load-balancing describe the rules, which all client
+docs/design/failures.md#silent-servers and docs/design/failures.md#load-balancing describe the rules, which all client
 libraries share.
 """
 

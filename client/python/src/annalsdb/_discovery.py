@@ -1,6 +1,6 @@
 """Finds the other servers behind the endpoints of a busy client, without I/O or a clock.
 
-docs/contract.md#load-balancing has the rules.
+docs/design/failures.md#load-balancing has the rules.
 """
 
 import math

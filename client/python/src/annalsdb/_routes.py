@@ -1,4 +1,4 @@
-"""Chooses the server for each call, without I/O or a clock. docs/contract.md#load-balancing has the rules."""
+"""Chooses the server for each call, without I/O or a clock. docs/design/failures.md#load-balancing has the rules."""
 
 import itertools
 import random

@@ -1,4 +1,4 @@
-"""The cases `balancing/…`, for docs/contract.md#load-balancing.
+"""The cases `balancing/…`, for docs/design/failures.md#load-balancing.
 
 They wait for shares of the load, and never check a speed.
 """

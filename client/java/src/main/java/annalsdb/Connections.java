@@ -12,7 +12,7 @@ import java.util.function.Predicate;
 /**
  * Opens as many connections as the calls need, probes them, and closes those that are silent while another one
  * responds. All client libraries share the rules, which docs/design/failures.md#silent-servers and
- * docs/contract.md#load-balancing describe.
+ * docs/design/failures.md#load-balancing describe.
  */
 final class Connections {
     private static final long CHECK_INTERVAL_MILLIS = 100;

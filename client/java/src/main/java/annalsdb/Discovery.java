@@ -8,7 +8,7 @@ import java.util.stream.Collectors;
 
 /**
  * Decides when a busy client looks for more servers, and which routes it adds and drops, by the rules in
- * docs/contract.md#load-balancing. It does no I/O, and the lock of {@link Connections} guards it.
+ * docs/design/failures.md#load-balancing. It does no I/O, and the lock of {@link Connections} guards it.
  */
 final class Discovery {
     /** This many calls within the window make a client busy, and so do this many that wait at once. */

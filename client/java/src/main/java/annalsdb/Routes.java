@@ -11,7 +11,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Chooses the route of a call, by the rules in docs/contract.md#load-balancing. It does no I/O, and the lock of
+ * Chooses the route of a call, by the rules in docs/design/failures.md#load-balancing. It does no I/O, and the lock of
  * {@link Connections} guards it.
  */
 final class Routes {
