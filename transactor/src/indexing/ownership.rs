@@ -1,11 +1,17 @@
 //! Keeps a cluster and a copy of its volumes from deleting each other's data in a shared store. See
-//! docs/design/store-ownership.md.
+//! docs/design/storage.md#store-ownership.
 //!
 //! The leader writes *marks*, and compares the marks and the root files in the store with its own state. It lists
 //! first, then has a majority confirm the state, and compares last, so that the state has everything that this cluster
 //! wrote before the listing. Every deletion of data in a shared store follows a successful [`verify`].
 //!
 //! It never affects reads, writes or adoption. Its task is idle on a follower, and stops with the process.
+//!
+//! Without a conflict, the leader still deletes nothing until every other mark has been unchanged for three of its
+//! periods. A conflict is recorded in a file, because the marks lose the evidence once the copy's log has grown past
+//! the original's. That file also stops the collections of unrelated clusters in the store, because a root whose number
+//! is taken is adopted without a root file, and its segments look like garbage to them. A corrupt root file is damage,
+//! and not a conflict.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

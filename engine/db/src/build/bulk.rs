@@ -1,11 +1,14 @@
 //! A bulk load: writes the root that follows a base after many transactions which only add facts, without novelty
-//! (docs/design/bulk-load.md).
+//! (docs/design/storage.md#bulk-loads).
 //!
 //! The caller evaluates transactions on [`Loader::db`], on any thread, and appends them in order. That value has only the
 //! base, so the loader checks what evaluation cannot: that the transactions do not collide. Every such failure is
 //! `UNSUPPORTED`, and its message is the reason. Memory is bounded, apart from one entry per leaf and per transaction id.
 //!
 //! [`runs`] sorts the datoms in chunks, and [`merge`] joins the chunks.
+//!
+//! The builder of index jobs would rewrite the leaves of AVET for every chunk. Duplicates are not merged, because that
+//! would have to retract values at the right t, and decide which later records they conflict with.
 
 mod merge;
 mod runs;

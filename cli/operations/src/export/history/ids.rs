@@ -1,7 +1,10 @@
-//! Predicts the ids that an empty database allocates while it imports a history (docs/design/ids.md).
+//! Predicts the ids that an empty database allocates while it imports a history (docs/design/writing.md#entity-ids).
 //!
 //! Both databases count upward, so the counters of entities map in runs. A complete history is a single run; each range of
 //! entities that is excised or hidden starts another.
+//!
+//! Keeping the original ids would need a placeholder for each hidden entity, so a tenant's export would grow with the
+//! data of the others.
 
 use std::collections::{BTreeMap, HashMap};
 

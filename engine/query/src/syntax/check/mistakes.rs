@@ -1,10 +1,15 @@
 //! Gives a native query its one sensible meaning where Datomic's rules would give a constant outcome, and rejects it
-//! where there is none (docs/design/mistakes.md). It reads only the text and the schemas.
+//! where there is none (docs/design/planning.md#mistaken-queries). It reads only the text and the schemas.
 //!
 //! Reading order: [`types`] (what is known about a value), [`results`] (what functions return), [`inference`] (the types
 //! of variables), [`subqueries`], [`comparisons`] (the checks), [`conversion`] (of literals), [`edits`] (of the query),
 //! [`usage`] (what inputs must be), [`literals`] (nil and variables in literals), [`joins`] (unjoined variables),
 //! [`spelling`] and [`columns`] (the types in the header of a result).
+//!
+//! Nothing is checked about a value of unknown type, such as the result of a function without a listed one. The
+//! elements of a tuple are known only if it is the value of an attribute, or a call builds it. Those of a collection
+//! are known to be references only if a subquery returns it, or one call lists them. A subquery is checked in advance
+//! only if it and its rules are literals.
 
 mod columns;
 mod comparisons;
