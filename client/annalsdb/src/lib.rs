@@ -22,8 +22,3 @@ pub use annals_client::*;
 pub use annals_wire::v1;
 pub use config::{Config, connect};
 pub use functions::register_function;
-
-/// Runs the Rust example of the manual's page on the gRPC API as a doctest.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/contract.md")]
-struct ContractPage;

@@ -4307,7 +4307,7 @@ pub struct DatabaseValue {
     pub seen_mark: u64,
 }
 /// A committed state of a database, and the history that led to it. After a restore or a rollback, the same t can belong
-/// to another transaction. See docs/design/positions.md.
+/// to another transaction. See docs/design/failures.md#positions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Position {
     /// The incarnation of the database (16 bytes).
@@ -4320,7 +4320,7 @@ pub struct Position {
     #[prost(fixed64, tag = "3")]
     pub mark: u64,
 }
-/// A serializable transaction in progress. See docs/design/serializable.md.
+/// A serializable transaction in progress. See docs/design/writing.md#serializable-transactions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionState {
     /// The `transaction_token` of the previous read, or empty before the first. A response without a token comes from a
@@ -6850,7 +6850,7 @@ pub mod feed_service_client {
         }
         /// Responds to each request in order, without contacting another member. The positions of a leader include everything
         /// that was committed before the requests were sent, if a majority of each of its voter sets reports its `group` and
-        /// its `term`. See docs/design/confirmations.md.
+        /// its `term`. See docs/design/reading.md#confirming-reads.
         pub async fn confirm(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConfirmRequest>,
@@ -6905,7 +6905,7 @@ pub mod feed_service_server {
         }
         /// Responds to each request in order, without contacting another member. The positions of a leader include everything
         /// that was committed before the requests were sent, if a majority of each of its voter sets reports its `group` and
-        /// its `term`. See docs/design/confirmations.md.
+        /// its `term`. See docs/design/reading.md#confirming-reads.
         async fn confirm(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConfirmRequest>>,

@@ -25,7 +25,7 @@ pub(crate) const PEER_SERVER: &[Table] = &[
     ),
     table("live", "Limits on [live queries](live-queries.md).", LIVE),
     table("memory", "See [Overload](overload.md#memory).", PEER_MEMORY),
-    table("loading", "Which databases are [kept in memory](design/loading.md).", LOADING),
+    table("loading", "Which databases are [kept in memory](design/reading.md#loading-databases).", LOADING),
     table("quotas", "The [limits of each principal](overload.md#quotas) at this peer server.", QUOTAS),
     Table {
         name: "principals",

@@ -117,7 +117,7 @@ export const DatabaseValueSchema: GenMessage<DatabaseValue> = /*@__PURE__*/
 
 /**
  * A committed state of a database, and the history that led to it. After a restore or a rollback, the same t can belong
- * to another transaction. See docs/design/positions.md.
+ * to another transaction. See docs/design/failures.md#positions.
  *
  * @generated from message annals.v1.Position
  */
@@ -151,7 +151,7 @@ export const PositionSchema: GenMessage<Position> = /*@__PURE__*/
   messageDesc(file_annals_v1_common, 1);
 
 /**
- * A serializable transaction in progress. See docs/design/serializable.md.
+ * A serializable transaction in progress. See docs/design/writing.md#serializable-transactions.
  *
  * @generated from message annals.v1.TransactionState
  */

@@ -1,4 +1,4 @@
-// The interface of a replica's state machine, and the format of its store. See docs/design/replica.md.
+// The interface of a replica's state machine, and the format of its store. See docs/design/live-queries.md#replicas.
 //
 // A driver passes one Input at a time and acts on its Output. This interface is internal: a driver and its state machine
 // are always of the same release. Only Record, QueueEntry and their parts are stored, and stay compatible.
