@@ -30,6 +30,7 @@ use super::{Departure, InputShape};
 use crate::syntax::ast::{Query, SourceId};
 pub use columns::column_types;
 pub(crate) use conversion::{equals_no_float, identifier_in_tuple, incomparable};
+use edits::Conversions;
 use inference::Inference;
 pub(crate) use joins::{check_correlation, check_parameters};
 pub(crate) use types::{Relation, Types};
@@ -46,7 +47,8 @@ pub(crate) struct Expectations {
     pub rule_sources: Vec<Option<SourceId>>,
 }
 
-/// Checks `query`, whose rule calls and scopes are resolved, and rewrites its comparisons.
+/// Checks `query`, whose rule calls and scopes are resolved, and rewrites its comparisons. The caller applies the conversions
+/// once it knows which rows the aggregates count.
 ///
 /// # Errors
 /// `INCOMPARABLE_TYPES`, `UNJOINED_VARIABLE` or `INVALID_CLAUSE`.
@@ -54,11 +56,10 @@ pub(super) fn check(
     query: &mut Query,
     inputs: &[InputShape],
     departures: &mut Vec<Departure>,
-) -> Result<Expectations, Error> {
+) -> Result<(Expectations, Conversions), Error> {
     let inference = Inference::new(query, inputs);
     inference.walk(&mut |scope, _, clause| literals::check(&inference, scope, clause))?;
     joins::check(&inference)?;
     let (edits, expectations) = comparisons::check(&inference)?;
-    edits.apply(query, departures);
-    Ok(expectations)
+    Ok((expectations, edits.apply(query, departures)))
 }

@@ -162,6 +162,26 @@ fn a_computed_value_of_any_type_is_compared_by_its_meaning() {
 }
 
 #[test]
+fn a_pattern_converts_a_result_of_any_type() {
+    let cases = [
+        ("?m", "[(get ?m :k) ?x] [?o :order/price ?x]", "{:k 9}", "[2]"),
+        ("?m", "[?o :order/price ?x] [(get ?m :k) ?x]", "{:k 9.0}", "[2]"),
+        ("?m", "[(get ?m :k) ?x] (not [?o :order/price ?x])", "{:k 9}", "[1 3]"),
+        ("?m", "[(get ?m :k) ?x] [?o :order/price ?x]", "{:k :none}", "[]"),
+        ("?m", "[(get ?m :k) [?x ...]] [?o :order/price ?x]", "{:k [9 nil 9M]}", "[2]"),
+        ("?m", "[(get ?m :k) ?n]", "{:k 3M}", "[3]"),
+        ("?k", "[(+ ?k 4) ?x] [?o :order/price ?x]", "5", "[2]"),
+        (
+            "?m",
+            "[(get ?m :k) ?x] [(q [:find ?o . :in $ ?x :where [?o :order/price ?x]] $ ?x) ?o]",
+            "{:k 9}",
+            "[2]",
+        ),
+    ];
+    assert_orders(&shop(), &cases);
+}
+
+#[test]
 fn an_order_of_unrelated_types_fails() {
     let cases = [
         ("?m", "[?o :order/placed ?t] [(< ?t (get ?m :to))]", "{:to 7}"),

@@ -3,9 +3,10 @@
 //! A literal is converted or rejected. An identifier that is compared with a reference is resolved when the query runs,
 //! because databases that share a prepared query can give an ident different ids. [`operands`] has the comparisons of
 //! functions, [`collections`], [`sets`] and [`stored_tuples`] those of their elements, and [`mixed`] those whose types only
-//! a row reveals. [`grounds`] and [`defaults`] have the literals that a function returns.
+//! a row reveals. [`grounds`] and [`defaults`] have the literals that a function returns, and [`computed`] its other results.
 
 mod collections;
+mod computed;
 mod defaults;
 mod grounds;
 mod mixed;
@@ -48,6 +49,8 @@ struct Checker<'i, 'q> {
     rule_constants: Vec<(ConstId, Vec<(VarId, bool)>)>,
     /// the constants of `ground`, each with a variable that it binds
     grounds: Vec<grounds::Ground>,
+    /// the results that can have several types
+    computed: Vec<computed::Computed<'q>>,
     /// the variables that `entity` binds, each with its database
     entity_maps: Vec<(VarId, SourceId)>,
     /// the call that binds a variable; `None` if there are several
@@ -69,6 +72,7 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
         literals: Vec::new(),
         rule_constants: Vec::new(),
         grounds: Vec::new(),
+        computed: Vec::new(),
         entity_maps: Vec::new(),
         binders: FxHashMap::default(),
         stored: VarSet::default(),
@@ -88,6 +92,7 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
         checker.passed_literal(id, checker.usages.expected(parameters));
     }
     checker.check_grounds();
+    checker.convert_computed();
     let Checker { usages, edits, literals, .. } = checker;
     let inputs = usages.input_tests(inference.query);
     Ok((edits, Expectations { literals, inputs, rule_sources: inference.rule_sources.clone() }))
@@ -262,12 +267,13 @@ impl<'q> Checker<'_, 'q> {
     }
 
     /// If an input is among the variables that a call binds, it is compared with the result.
-    fn binding(&mut self, call: &Call, binding: &Binding, scope: &Scope<'_>) {
+    fn binding(&mut self, call: &'q Call, binding: &Binding, scope: &Scope<'_>) {
         let grounded = self.note_ground(call, binding, scope);
         for (var, kind) in self.inference.results(call, binding, scope) {
             if grounded.has(var) {
                 continue;
             }
+            self.note_computed(call, var, kind.types(), scope);
             if kind.is_entity || kind.types() == Types::ANY {
                 self.usages.add_open_use(var);
             } else {

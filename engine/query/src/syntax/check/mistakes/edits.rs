@@ -18,8 +18,13 @@ pub(super) struct Edits {
     arguments: FxHashMap<*const Call, Vec<(usize, Adaptation)>>,
     /// the functions that replace those of calls
     functions: FxHashMap<*const Call, Function>,
+    conversions: Conversions,
     departures: Vec<Departure>,
 }
+
+/// The variables whose function's result is converted, each with its new type.
+#[derive(Default)]
+pub(crate) struct Conversions(FxHashMap<VarId, ValueType>);
 
 /// A function that is applied to an argument first.
 #[derive(Clone, Copy, PartialEq)]
@@ -77,7 +82,17 @@ impl Edits {
         }
     }
 
-    pub(super) fn apply(mut self, query: &mut Query, departures: &mut Vec<Departure>) {
+    /// Converts what `call` binds to `var`.
+    pub(super) fn convert_result(&mut self, query: &Query, call: &Call, var: VarId, ty: ValueType) {
+        self.conversions.0.insert(var, ty);
+        self.depart(
+            format!("{} is now converted to the type that it is matched with", query.name(var)),
+            call.at.0,
+        );
+    }
+
+    /// Returns the changes that remain.
+    pub(super) fn apply(mut self, query: &mut Query, departures: &mut Vec<Departure>) -> Conversions {
         departures.append(&mut self.departures);
         for (id, form) in self.constants.drain() {
             query.constants[id.0 as usize].form = form;
@@ -88,6 +103,7 @@ impl Edits {
             self.apply_to(clauses, vars, constants);
         }
         assert!(self.is_applied(), "no call has moved since its edit was recorded");
+        self.conversions
     }
 
     fn is_applied(&self) -> bool {
@@ -120,6 +136,39 @@ impl Edits {
     }
 }
 
+impl Conversions {
+    /// Follows each of their calls with a conversion. That adds variables, which must not decide what an aggregate counts.
+    pub(crate) fn apply(self, query: &mut Query) {
+        if self.0.is_empty() {
+            return;
+        }
+        let Query { clauses, rules, vars, constants, .. } = query;
+        let branches = rules.iter_mut().flat_map(|rule| &mut rule.branches);
+        for clauses in std::iter::once(clauses).chain(branches.map(|branch| &mut branch.clauses)) {
+            self.apply_to(clauses, vars, constants);
+        }
+    }
+
+    fn apply_to(&self, clauses: &mut Vec<Clause>, vars: &mut Vec<Var>, constants: &mut Vec<Constant>) {
+        for mut clause in std::mem::take(clauses) {
+            clause.bodies_mut().iter_mut().for_each(|body| self.apply_to(body, vars, constants));
+            let mut conversions = Vec::new();
+            if let Clause::Function(call, binding) = &mut clause {
+                for var in variables(binding) {
+                    let Some(ty) = self.0.get(var) else { continue };
+                    let function = Function::convert_like(Relation::Equality);
+                    let converted = std::mem::replace(var, add_variable(vars, function));
+                    let args = vec![Arg::Var(*var), add_sample(constants, *ty)];
+                    conversions
+                        .push(Clause::Function(Call { function, args, ..*call }, Binding::Scalar(converted)));
+                }
+            }
+            clauses.push(clause);
+            clauses.append(&mut conversions);
+        }
+    }
+}
+
 impl Adaptation {
     /// Replaces the argument of `call` at `position` with a new variable, and returns the clause that binds it.
     fn insert(
@@ -129,8 +178,7 @@ impl Adaptation {
         vars: &mut Vec<Var>,
         constants: &mut Vec<Constant>,
     ) -> Clause {
-        let result = VarId(vars.len() as u32);
-        let value = std::mem::replace(&mut call.args[position], Arg::Var(result));
+        let value = call.args[position];
         let (function, args) = match self {
             Adaptation::Members => (Function::Members, vec![value]),
             Adaptation::Resolve(source) => (Function::Resolve, vec![Arg::Source(source), value]),
@@ -142,18 +190,33 @@ impl Adaptation {
                 (Function::convert_like(relation), vec![value, Arg::Var(other)])
             }
             Adaptation::ConvertTo(ty, relation) => {
-                let id = ConstId(constants.len() as u32);
-                constants.push(Constant {
-                    form: sample(ty).expect("it was chosen for its sample"),
-                    structural: true,
-                });
-                (Function::convert_like(relation), vec![value, Arg::Const(id)])
+                (Function::convert_like(relation), vec![value, add_sample(constants, ty)])
             }
         };
-        // It is named like a nested call, so that it moves with the call that uses it.
-        vars.push(Var { name: Symbol::new(format!("?_adapted({})", function.name())) });
+        let result = add_variable(vars, function);
+        call.args[position] = Arg::Var(result);
         Clause::Function(Call { function, args, number: call.number, at: call.at }, Binding::Scalar(result))
     }
+}
+
+fn variables(binding: &mut Binding) -> Vec<&mut VarId> {
+    match binding {
+        Binding::Blank => Vec::new(),
+        Binding::Scalar(var) => vec![var],
+        Binding::Collection(var) => var.iter_mut().collect(),
+        Binding::Tuple(slots) | Binding::Relation(slots) => slots.iter_mut().flatten().collect(),
+    }
+}
+
+/// The variable is named like a nested call, so that its clause moves with the call that uses it.
+fn add_variable(vars: &mut Vec<Var>, function: Function) -> VarId {
+    vars.push(Var { name: Symbol::new(format!("?_adapted({})", function.name())) });
+    VarId(vars.len() as u32 - 1)
+}
+
+fn add_sample(constants: &mut Vec<Constant>, ty: ValueType) -> Arg {
+    constants.push(Constant { form: sample(ty).expect("it was chosen for its sample"), structural: true });
+    Arg::Const(ConstId(constants.len() as u32 - 1))
 }
 
 /// A value of the type `ty`, if [`Adaptation::ConvertTo`] supports that.
@@ -163,6 +226,7 @@ pub(super) fn sample(ty: ValueType) -> Option<Edn> {
         ValueType::Double => Some(Edn::double(0.0)),
         ValueType::BigDec => Some(Edn::bigdec(0.into())),
         ValueType::Instant => Some(Edn::instant(0)),
+        ValueType::Uuid => Some(Edn::uuid(0)),
         ValueType::String => Some(Edn::string("")),
         _ => None,
     }

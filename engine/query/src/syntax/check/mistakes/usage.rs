@@ -168,6 +168,7 @@ impl Usages {
                     known.usage == expected.usage
                         && known.of_elements == expected.of_elements
                         && known.slots == expected.slots
+                        && known.subject.attribute().is_some() == expected.subject.attribute().is_some()
                 };
                 if expected.is_constant() || !all.iter().any(is_same) {
                     all.push(expected.clone());
