@@ -3,7 +3,7 @@
 mod merge;
 
 use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
@@ -19,6 +19,11 @@ use crate::spelling::{
 const TUPLE_SLOTS: RangeInclusive<usize> = 2..=8;
 /// The length of the longest string that is inferred to be a tuple slot.
 const MAX_SLOT_BYTES: usize = 256;
+
+/// The instants of the years 1500 to 2199.
+const USUAL_DATES: Range<i64> = -14_831_769_600_000..7_258_118_400_000;
+/// Those of the years 2 to 9998. Applications use the other two years for "always" and "never".
+const ORDINARY_DATES: Range<i64> = -62_104_060_800_000..253_370_764_800_000;
 
 /// Every numeric type keeps all digits of the integers below this.
 const SHORT_INTEGERS: u64 = 10_000_000;
@@ -249,6 +254,8 @@ pub struct Column {
     pub(crate) lists: Lists,
     /// the order of its lists in any notation
     pub(crate) order: Order,
+    /// some date is unlike a code such as `4711-10-12`
+    pub(crate) has_likely_date: bool,
     /// some date has no offset
     pub(crate) has_local_times: bool,
     /// the first value that is not an object
@@ -316,7 +323,7 @@ impl Column {
                     self.typed_number(&long.to_string());
                 }
             }
-            Datum::Double(double) => {
+            Datum::Double(double, _) => {
                 self.doubles += 1;
                 self.typed_number(&format!("{double:?}"));
             }
@@ -369,9 +376,11 @@ impl Column {
         let day_first = instant(text, DayOrder::DayFirst);
         let dates = [day_first, if has_year_first { day_first } else { instant(text, DayOrder::MonthFirst) }];
         self.dates.count(&dates, at, text);
-        if dates.iter().all(Option::is_none) {
-            return;
-        }
+        let Some(millis) = dates[0].or(dates[1]) else { return };
+        self.has_likely_date = self.has_likely_date
+            || USUAL_DATES.contains(&millis)
+            || !ORDINARY_DATES.contains(&millis)
+            || text.contains(|c: char| c == ':' || c.is_alphabetic());
         self.has_local_times = self.has_local_times || !has_offset(text);
         if self.below_millis.is_none() && is_below_millis(text) {
             self.below_millis = Some(Seen { at, text: text.to_owned() });

@@ -126,7 +126,8 @@ fn number(literal: &str) -> Option<Datum> {
     }
     let double = literal.parse().ok().filter(|double: &f64| double.is_finite())?;
     Some(if !is_whole && is_kept_by_double(literal) {
-        Datum::Double(double)
+        let has_zeros = literal.ends_with('0') && !literal.contains(['e', 'E']);
+        Datum::Double(double, has_zeros.then(|| literal.into()))
     } else {
         Datum::Cell(literal.into())
     })
@@ -192,7 +193,7 @@ mod tests {
     #[test]
     fn objects_are_records() {
         let found = record("{\"a\": [1, null, \"x\"], \"b\": null, \"c\": {\"d\": 1.5}}").unwrap().unwrap();
-        let inner = Datum::Record(vec![("d".into(), Datum::Double(1.5))]);
+        let inner = Datum::Record(vec![("d".into(), Datum::Double(1.5, None))]);
         let many = Datum::Many(vec![Some(Datum::Long(1)), None, Some(Datum::Text("x".into()))]);
         assert_eq!(found, [("a".into(), many), ("b".into(), Datum::Null), ("c".into(), inner)]);
         assert_eq!(record("  ").unwrap(), None);

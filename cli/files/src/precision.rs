@@ -24,7 +24,7 @@ pub fn check(source: &Source, plan: &Plan, choices: &Choices) -> Result<(), Erro
     let exact: HashSet<&str> = exact.map(|column| column.column.as_str()).collect();
     for (at, record) in source.parsed() {
         for (name, datum) in record {
-            if let Datum::Double(number) = datum
+            if let Datum::Double(number, _) = datum
                 && may_be_rounded(number)
                 && exact.contains(&*name)
             {

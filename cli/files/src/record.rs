@@ -8,6 +8,8 @@ pub const ID: &str = "db/id";
 pub const NAME_TAG: &str = "annals/name";
 /// The key of a record that states a former name of its `db/ident`.
 pub const ALIAS: &str = "annals/alias";
+/// A cell that changes nothing, unlike an empty one. It has that meaning only in a row with an entity id, as saved for a retry.
+pub const UNCHANGED: &str = "#annals/unchanged";
 
 /// A value whose type has not been determined yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,8 +22,8 @@ pub enum Datum {
     Text(String),
     /// an integer
     Long(i64),
-    /// another number
-    Double(f64),
+    /// another number, with its literal if that has trailing zeros
+    Double(f64, Option<Box<str>>),
     /// true or false
     Bool(bool),
     /// several values, or the slots of a tuple, which may be empty
@@ -38,7 +40,8 @@ pub fn plain_text(datum: &Datum) -> Option<String> {
     match datum {
         Datum::Cell(text) | Datum::Text(text) => Some(text.clone()),
         Datum::Long(long) => Some(long.to_string()),
-        Datum::Double(double) => Some(double.to_string()),
+        Datum::Double(_, Some(literal)) => Some(literal.to_string()),
+        Datum::Double(double, None) => Some(double.to_string()),
         Datum::Bool(truth) => Some(truth.to_string()),
         Datum::Null | Datum::Many(_) | Datum::Record(_) => None,
     }

@@ -18,6 +18,8 @@ use crate::spelling::{is_kept_by_double, is_kept_by_float, normalized, trimmed, 
 const MAX_DIGITS: usize = 3_000;
 /// The prefix of a `:db/doc` that records the name of the attribute's column.
 const COLUMN_DOC: &str = "Imported from the column: ";
+/// The `:db/doc` of an attribute in which imports keep the exact text of another one.
+pub const EXACT_DOC: &str = "The imported values as text, which each import replaces";
 
 /// The value type of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,7 +150,7 @@ impl Type {
                 normalized(trimmed(text), spelling.decimal)
             }
             (Type::Double | Type::Float, Datum::Long(long)) => Some(long.to_string().into()),
-            (Type::Float, Datum::Double(double)) => Some(format!("{double:e}").into()),
+            (Type::Float, Datum::Double(double, _)) => Some(format!("{double:e}").into()),
             _ => None,
         };
         number.is_some_and(|it| match self {
@@ -181,20 +183,20 @@ impl Type {
             (Type::Any | Type::Boolean, Datum::Bool(value)) => Some(Edn::bool(*value)),
             (Type::Boolean, Datum::Long(bit @ (0 | 1))) => Some(Edn::bool(*bit == 1)),
             (Type::Any | Type::Long, Datum::Long(long)) => Some(Edn::long(*long)),
-            (Type::Any, Datum::Double(double)) => Some(Edn::double(*double)),
+            (Type::Any, Datum::Double(double, _)) => Some(Edn::double(*double)),
             (Type::String, _) => plain_text(datum).map(Edn::string),
             (Type::Bigint | Type::Double | Type::Float | Type::Bigdec, Datum::Long(value)) => {
                 self.read_number(&value.to_string())
             }
             // A double halfway between two floats has 28 or more trailing zero bits. Round it from its decimal digits.
-            (Type::Float, Datum::Double(value))
+            (Type::Float, Datum::Double(value, _))
                 if value.is_normal() && value.to_bits().trailing_zeros() >= 28 =>
             {
                 self.read_number(&format!("{value:e}"))
             }
-            (Type::Double | Type::Float, Datum::Double(value)) => Some(Edn::double(*value)),
-            (Type::Long | Type::Bigint | Type::Bigdec, Datum::Double(value)) => {
-                self.read_number(&value.to_string())
+            (Type::Double | Type::Float, Datum::Double(value, _)) => Some(Edn::double(*value)),
+            (Type::Long | Type::Bigint | Type::Bigdec, Datum::Double(..)) => {
+                self.read_number(&plain_text(datum)?)
             }
             (Type::Tuple(slots), Datum::Many(items)) => {
                 let slot = |at: usize| if slots.len() == 1 { slots.first() } else { slots.get(at) };
@@ -338,6 +340,11 @@ impl Attribute {
 
     /// Transaction data that declares it, and records the name of its column if one is given.
     pub(crate) fn declaration_for(&self, column: Option<&str>) -> Edn {
+        self.documented(column.map(|column| format!("{COLUMN_DOC}{column}")))
+    }
+
+    /// Transaction data that declares it with a `:db/doc`.
+    pub(crate) fn documented(&self, doc: Option<String>) -> Edn {
         let key = Edn::keyword;
         let mut entries = vec![(key("db/ident"), Edn::keyword(self.ident.as_str()))];
         let type_named = |value_type: &Type| Edn::keyword(format!("db.type/{value_type}"));
@@ -361,7 +368,7 @@ impl Attribute {
         if self.component {
             entries.push((key("db/isComponent"), Edn::bool(true)));
         }
-        entries.extend(column.map(|column| (key("db/doc"), Edn::string(format!("{COLUMN_DOC}{column}")))));
+        entries.extend(doc.map(|doc| (key("db/doc"), Edn::string(doc))));
         Edn::map(entries)
     }
 }
@@ -385,6 +392,8 @@ pub struct Schema {
     attributes: HashMap<String, Attribute>,
     /// The column that an attribute was declared for, where its documentation records that.
     columns: HashMap<Keyword, String>,
+    /// The attributes whose documentation is [`EXACT_DOC`].
+    exact_texts: HashSet<Keyword>,
     /// The members of each composite.
     members: BTreeMap<Keyword, Vec<Keyword>>,
     /// The current ident for each former ident that still resolves.
@@ -403,8 +412,11 @@ impl Schema {
     /// Adds the attributes that these maps describe.
     pub fn declare(&mut self, forms: &[Edn]) {
         for (attribute, form) in forms.iter().filter_map(|form| Some((Attribute::of(form)?, form))) {
-            let column =
-                form.get("db/doc").and_then(Edn::as_str).and_then(|doc| doc.strip_prefix(COLUMN_DOC));
+            let doc = form.get("db/doc").and_then(Edn::as_str);
+            if doc == Some(EXACT_DOC) {
+                self.exact_texts.insert(attribute.ident.clone());
+            }
+            let column = doc.and_then(|doc| doc.strip_prefix(COLUMN_DOC));
             self.columns.extend(column.map(|column| (attribute.ident.clone(), column.to_owned())));
             if let Some(members) = form.get("db/tupleAttrs").and_then(Edn::as_seq) {
                 let members = members.iter().filter_map(Edn::as_keyword).cloned().collect();
@@ -463,6 +475,23 @@ impl Schema {
         self.members.values().any(|members| members.contains(ident))
     }
 
+    /// The attribute that an import has declared for the exact text of `ident`, under any name of that.
+    pub(crate) fn exact_text_of(&self, ident: &Keyword) -> Option<Keyword> {
+        let current = self.renamed.get(ident).unwrap_or(ident);
+        let former = self.renamed.iter().filter(|(_, to)| *to == current).map(|(former, _)| former);
+        let mut texts =
+            [current].into_iter().chain(former).map(|name| Keyword::new(format!("{}-exact", name.as_str())));
+        texts
+            .find(|text| self.is_exact_text(text))
+            .map(|text| self.renamed.get(&text).cloned().unwrap_or(text))
+    }
+
+    /// Whether an import has declared an attribute for the exact text of another one.
+    #[must_use]
+    pub fn is_exact_text(&self, ident: &Keyword) -> bool {
+        self.exact_texts.contains(self.renamed.get(ident).unwrap_or(ident))
+    }
+
     /// The name of the column that an attribute was declared for, if it is recorded.
     pub(crate) fn column_of(&self, ident: &Keyword) -> Option<&str> {
         self.columns.get(ident).map(String::as_str)
@@ -494,77 +523,4 @@ impl FromIterator<Attribute> for Schema {
 }
 
 #[cfg(test)]
-mod tests {
-    use annals_edn::read_one;
-
-    use super::*;
-
-    fn read(value_type: &str, text: &str) -> Option<String> {
-        let value_type = Type::named(value_type).unwrap();
-        value_type.read(&Datum::Cell(text.into()), Spelling::default()).map(|form| form.to_string())
-    }
-
-    #[test]
-    fn cells_become_values_of_every_type() {
-        let cases = [
-            ("string", "a \"b\"", "\"a \\\"b\\\"\""),
-            ("keyword", ":a/b", ":a/b"),
-            ("symbol", "a/b", "a/b"),
-            ("boolean", "yes", "true"),
-            ("long", "1,234", "1234"),
-            ("long", "12.0", "12"),
-            ("bigint", "18446744073709551616", "18446744073709551616N"),
-            ("double", "1.50", "1.5"),
-            ("double", "-Infinity", "##-Inf"),
-            ("float", "0.123456789", "0.123456789"),
-            ("float", "7.038531e-26", "7.038530691851209e-26"),
-            ("bigdec", "1.50", "1.50M"),
-            ("instant", "2026-12-18", "#inst \"2026-12-18T00:00:00.000-00:00\""),
-            (
-                "uuid",
-                "f81d4fae-7dec-11d0-a765-00a0c91e6bf6",
-                "#uuid \"f81d4fae-7dec-11d0-a765-00a0c91e6bf6\"",
-            ),
-            ("uri", "http://x", "#uri \"http://x\""),
-            ("bytes", "AAEC", "#bytes \"AAEC\""),
-            ("tuple[long string]", "[1, \"x\"]", "[1 \"x\"]"),
-            ("tuple[keyword]", "[\"a/b\", null]", "[:a/b nil]"),
-        ];
-        for (value_type, text, expected) in cases {
-            assert_eq!(read(value_type, text).as_deref(), Some(expected), "{value_type} {text}");
-        }
-    }
-
-    #[test]
-    fn a_json_number_and_a_cell_become_the_same_float() {
-        for text in ["7.038531e-26", "-7.038531e-26", "0.1", "1.5", "0.0", "1e39"] {
-            let number = Type::Float.read(&json::value(text).unwrap(), Spelling::default());
-            assert_eq!(number.map(|form| form.to_string()), read("float", text), "{text}");
-        }
-    }
-
-    #[test]
-    fn nothing_else_becomes_a_name() {
-        for text in ["a b", "a} {:db/id 1", "", "a;b", "\"a\""] {
-            assert_eq!((read("keyword", text), read("symbol", text)), (None, None), "{text}");
-        }
-        assert_eq!((read("symbol", "nil"), read("symbol", "12"), read("symbol", ":a")), (None, None, None));
-        assert_eq!((read("long", "1.5"), read("double", "1e999")), (None, None));
-    }
-
-    #[test]
-    fn declarations_read_back() {
-        let attribute = Attribute {
-            ident: Keyword::new("a/b"),
-            value_type: Type::named("tuple[long string]").unwrap(),
-            many: true,
-            unique: Some(Unique::Value),
-            component: false,
-            composite: false,
-        };
-        let text = attribute.declaration().to_string();
-        assert_eq!(Attribute::of(&read_one(&text).unwrap()), Some(attribute), "{text}");
-        let pulled = "{:db/ident :a/c :db/valueType {:db/ident :db.type/long} :db/cardinality {:db/ident :db.cardinality/one}}";
-        assert_eq!(Attribute::of(&read_one(pulled).unwrap()).unwrap().value_type, Type::Long);
-    }
-}
+mod tests;

@@ -26,6 +26,8 @@ pub struct Sheet {
     pub notes: Vec<String>,
     /// Whether [`may_be_rounded`] is true for any number.
     pub has_rounded_numbers: bool,
+    /// Whether a cell is empty only because its formula was never calculated.
+    pub has_missing_results: bool,
 }
 
 /// The value of a cell in [`Sheet::text`].
@@ -36,7 +38,8 @@ pub fn datum(text: &str, is_quoted: bool) -> Datum {
         true => Datum::Text(text.to_owned()),
         false => {
             let number = text.parse().map(Datum::Long);
-            let number = number.or_else(|_| text.replace(',', ".").parse().map(Datum::Double));
+            let number =
+                number.or_else(|_| text.replace(',', ".").parse().map(|double| Datum::Double(double, None)));
             number.unwrap_or_else(|_| Datum::Cell(text.to_owned()))
         }
     }

@@ -244,6 +244,12 @@ impl Source {
         self.sheet.as_ref().map(|sheet| (sheet.name.as_str(), sheet.others.as_slice()))
     }
 
+    /// Whether a cell of its sheet is empty only because its formula was never calculated.
+    #[must_use]
+    pub fn has_missing_results(&self) -> bool {
+        self.sheet.as_ref().is_some_and(|sheet| sheet.has_missing_results)
+    }
+
     /// The separator of a table.
     #[must_use]
     pub fn separator(&self) -> Option<char> {

@@ -65,13 +65,14 @@ pub fn read(bytes: &[u8], reading: &Reading) -> Result<Option<Sheet>, Error> {
         }
     }
     table.end_row()?;
-    let Table { text, rows, separator, mut notes, merges, has_rounded_numbers, .. } = table;
+    let Table { text, rows, separator, mut notes, merges, has_rounded_numbers, has_missing_results, .. } =
+        table;
     if let Some((first, count)) = merges.repeated() {
         let (first, cells) = (reference(first), counted(count, "cell"));
         notes
             .push(format!("copied the values of merged cells into {cells} that they cover (first: {first})"));
     }
-    Ok(Some(Sheet { name, others, text, separator, rows, notes, has_rounded_numbers }))
+    Ok(Some(Sheet { name, others, text, separator, rows, notes, has_rounded_numbers, has_missing_results }))
 }
 
 fn open(bytes: &[u8]) -> Result<Option<Book<'_>>, Error> {
@@ -148,6 +149,7 @@ struct Table {
     notation: Notation,
     notes: Vec<String>,
     has_rounded_numbers: bool,
+    has_missing_results: bool,
     /// The maximum size of `text` in bytes.
     limit: u64,
 }
@@ -163,6 +165,7 @@ impl Table {
             notation,
             notes: Vec::new(),
             has_rounded_numbers: false,
+            has_missing_results: false,
             limit: MAX_BYTES,
         }
     }
@@ -179,7 +182,9 @@ impl Table {
         }
         drop(cells);
         if has_empty_cells {
-            self.notes.extend(formulas_without_results(book, name).map_err(rejected)?);
+            let note = formulas_without_results(book, name).map_err(rejected)?;
+            self.has_missing_results = note.is_some();
+            self.notes.extend(note);
         }
         Ok(())
     }

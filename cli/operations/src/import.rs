@@ -13,7 +13,7 @@
 //! | Bytes | [`input`] reads them, [`location`] tells files from databases, and [`unpack`] converts gzip and Parquet, in [`parallel`] |
 //! | Records | Their [`effect`], their batches ([`plan`], [`schema_records`]), the [`stages`] for local names, their [`replacement`] of values, [`digits`] and [`vectors`] |
 //! | The file | [`mod@file`] converts records to transaction data, on a separate thread ([`prepare`]); [`columns`] and [`describe`] show the mapping |
-//! | Checks | [`survey`] compares the records with the database, so that they neither refer to missing entities nor change those of another table ([`namespace`]); [`conflicts`] compares them with each other |
+//! | Checks | [`survey`] compares the records with the database, so that they neither refer to missing entities nor change those of another table ([`namespace`]); [`conflicts`] compares them with each other, also through [`reverse`] attributes |
 //! | Earlier runs | One counts only as far as its entities are present ([`presence`], [`earlier`], [`loaded`]). [`runs`] repeats a file only without duplicates. After an [`undo`], ids need a [`revival`] |
 //! | Writing | [`send`] uses one transaction stream, and [`bulk`] loads a large import that only adds entities; [`path`] chooses. [`declarations`] and [`aliases`] come first. [`rejections`] go to a [`rejects_file`] |
 //! | Other sources | A [`sql`] database, and a file of [`dated`] transactions |
@@ -45,6 +45,7 @@ pub(crate) mod presence;
 pub(crate) mod rejections;
 pub(crate) mod rejects_file;
 pub(crate) mod replacement;
+pub(crate) mod reverse;
 pub(crate) mod revival;
 pub(crate) mod runs;
 pub(crate) mod schema_records;

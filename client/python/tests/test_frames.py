@@ -96,7 +96,7 @@ def test_integers_with_a_gap_are_never_rounded(annals_db):
 def test_a_single_pull_has_a_column_for_each_key(annals_db):
     types = {"p/n": int, "p/id": UUID, "p/key": (str, int), "p/unused": str, "p/boss": "ref"}
     annals_db.declare([*(attribute(*each) for each in types.items()), attribute("p/tags", str, many=True)])
-    pattern = "[:p/n [:p/id :as :id] :p/key (limit :p/tags 5) :p/unused ; a ] comment\n {:p/boss [:p/id]}]"
+    pattern = '[[:p/n :as "p/n"] [:p/id :as :id] :p/key (limit :p/tags 5) :p/unused ; a ] comment\n {:p/boss [:p/id]}]'
     query = f"[:find (pull ?e {pattern}) :where [?e :p/n]]"
     rows = annals_db.query(query)
     names = ["p/n", "id", "p/key", "p/tags", "p/unused", "p/boss"]

@@ -34,6 +34,7 @@ impl Column {
         self.order.has_null |= later.order.has_null;
         self.order.differs_as_text |= later.order.differs_as_text;
         self.order.differs_as_numbers |= later.order.differs_as_numbers;
+        self.has_likely_date |= later.has_likely_date;
         self.has_local_times |= later.has_local_times;
         self.first_plain = self.first_plain.take().or(later.first_plain);
         self.below_millis = self.below_millis.take().or(later.below_millis);

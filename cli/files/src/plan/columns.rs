@@ -14,7 +14,7 @@ use super::{exact, keys};
 use crate::evidence::{Column, Columns};
 use crate::names::{Header, is_called};
 use crate::record::{ALIAS, ID};
-use crate::schema::Spelling;
+use crate::schema::{EXACT_DOC, Spelling};
 use crate::{Attribute, Schema, Source, Type, Unique};
 
 /// A plan under construction.
@@ -201,6 +201,9 @@ impl<'a> PlanBuilder<'a> {
             && !is_exported
         {
             keys::check(self.source, &self.path, &field, known.is_none())?;
+            if is_truncated && field.attribute.value_type == Type::Instant {
+                return Err(keys::truncated(name, known.is_none()));
+            }
         }
         Ok(Some(field))
     }
@@ -223,9 +226,11 @@ impl<'a> PlanBuilder<'a> {
         let is_set = self.choices.merges || self.is_exported(&header, &field.attribute.ident);
         let loses_order = !is_set && exact::loses_order(field, column);
         let is_needed = !field.may_round && (loses_order || exact::loses_digits(field, column));
-        let Some(attribute) = exact::attribute_of(&field.attribute) else { return Ok(None) };
+        let Some(mut attribute) = exact::attribute_of(&field.attribute) else { return Ok(None) };
+        attribute.ident = self.schema.exact_text_of(&field.attribute.ident).unwrap_or(attribute.ident);
         let (ident, known) = (attribute.ident.clone(), self.schema.get(attribute.ident.as_str()));
         let accept = type_flag(header.name, &field.attribute.value_type.to_string());
+        let is_ours = self.schema.is_exact_text(&ident) && !self.schema.is_member(&ident);
         let note = match known {
             _ if taken.contains(&ident) || ident.namespace().is_some_and(is_built_in) => return Ok(None),
             None if is_needed => {
@@ -236,9 +241,7 @@ impl<'a> PlanBuilder<'a> {
                 };
                 format!("keeps {lost}; {accept} omits it")
             }
-            Some(known) if *known == attribute && !self.schema.is_member(&ident) => {
-                "keeps the values as written".into()
-            }
+            Some(known) if *known == attribute && is_ours => "keeps the values as written".into(),
             Some(_) if is_needed => {
                 let message = format!(
                     "{} cannot hold the column {name:?} exactly, and {ident} has another use",
@@ -252,8 +255,9 @@ impl<'a> PlanBuilder<'a> {
         };
         let is_new = known.is_none();
         if is_new {
-            self.declared.push(attribute.declaration());
-            self.schema.insert(attribute.clone());
+            let declaration = attribute.documented(Some(EXACT_DOC.to_owned()));
+            self.schema.declare(std::slice::from_ref(&declaration));
+            self.declared.push(declaration);
         }
         self.described.push(Described {
             column: name.to_owned(),

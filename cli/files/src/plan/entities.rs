@@ -145,7 +145,7 @@ impl Plan {
             if *value_type == Type::Ref {
                 error.hint(LINK_HINT)
             } else if matches!(datum, Datum::Cell(_)) {
-                error.hint(format!("correct it, or skip such cells with --null {shown}"))
+                error.hint(format!("correct it, or read such cells as empty with --null {shown}"))
             } else {
                 error
             }

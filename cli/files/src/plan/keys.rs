@@ -57,6 +57,16 @@ pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> R
     Ok(())
 }
 
+/// The error for a key that has times finer than a millisecond. One of them could identify the entity of another file.
+pub fn truncated(column: &str, is_new: bool) -> Error {
+    let message =
+        format!("the key {column:?} has times finer than a millisecond, which an instant cannot tell apart");
+    let apart = if is_new { type_flag(column, "string") } else { "a new string attribute".to_owned() };
+    let truncate = type_flag(column, "instant");
+    Error::new(Code::InvalidArgument, message)
+        .hint(format!("{apart} keeps them distinct, {truncate} truncates them"))
+}
+
 /// Each key with its record and its spelling. That of a JSON number is unknown.
 fn keys(source: &Source, path: &[String], field: &Field) -> impl Iterator<Item = (usize, Key, String)> {
     let value_type = &field.attribute.value_type;
@@ -64,7 +74,7 @@ fn keys(source: &Source, path: &[String], field: &Field) -> impl Iterator<Item =
         let mut values = Vec::new();
         collect(&record, path, &mut values);
         let key = |datum: &Datum| match datum {
-            Datum::Double(number) if source.sheet().is_none() => {
+            Datum::Double(number, _) if source.sheet().is_none() => {
                 Some((at, Key::Number(number.to_bits()), String::new()))
             }
             Datum::Cell(text) | Datum::Text(text) => {

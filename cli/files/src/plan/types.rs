@@ -152,6 +152,12 @@ impl Typing<'_> {
         if typed > 0 || column.dates.verdict(false) == Verdict::Neither {
             return Ok(Found::string(self.why_string()));
         }
+        if column.has_strings() && !column.has_likely_date {
+            let flag = self.flag("instant");
+            return Ok(Found::string(Some(format!(
+                "probably codes, because of their years; {flag} reads them as dates"
+            ))));
+        }
         if let Some(seen) = &column.below_millis {
             let (shown, flag) = (self.shown(seen), self.flag("instant"));
             return Ok(Found::string(Some(format!(

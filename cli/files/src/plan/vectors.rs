@@ -38,7 +38,7 @@ pub fn is_empty(datum: &Datum) -> bool {
 pub fn is_vector(items: &[Option<Datum>]) -> bool {
     items.iter().flatten().any(|item| match item {
         Datum::Cell(text) => text.contains('.'),
-        other => matches!(other, Datum::Long(_) | Datum::Double(_)),
+        other => matches!(other, Datum::Long(_) | Datum::Double(..)),
     })
 }
 
@@ -55,7 +55,7 @@ fn listed(text: &str) -> Option<Vec<Option<Datum>>> {
 fn element(datum: &Datum) -> Edn {
     match datum {
         Datum::Long(long) => Edn::long(*long),
-        Datum::Double(double) => Edn::double(*double),
+        Datum::Double(double, _) => Edn::double(*double),
         Datum::Cell(text) => text.parse::<f64>().map_or_else(|_| Edn::string(text.as_str()), Edn::double),
         Datum::Text(text) => Edn::string(text.as_str()),
         Datum::Bool(truth) => Edn::bool(*truth),

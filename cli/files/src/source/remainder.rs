@@ -8,7 +8,7 @@ use annals_edn::{Edn, Node, read_one};
 use super::{Format, Source};
 use crate::json;
 use crate::names::Header;
-use crate::record::ID;
+use crate::record::{ID, UNCHANGED};
 
 /// The marker that precedes a file-local name, and whether it is kept when an id replaces the name.
 type Mark = (&'static str, bool);
@@ -32,7 +32,7 @@ impl Source {
                 if Header::read(column).name == ID {
                     ids.get(cell.trim()).map_or_else(|| cell.to_owned(), u64::to_string)
                 } else if links_only && names(cell, JSON).is_empty() {
-                    String::new()
+                    UNCHANGED.to_owned()
                 } else {
                     with_ids(cell, JSON, ids)
                 }
@@ -137,7 +137,7 @@ mod tests {
                 "a.csv",
                 "db/id,n,to,s\na,1.50,\"{\"\"db/id\"\":\"\"b\"\"}\",a\n",
                 "7,1.50,\"{\"\"db/id\"\":\"\"b\"\"}\",a",
-                "7,,\"{\"\"db/id\"\":\"\"b\"\"}\",",
+                "7,#annals/unchanged,\"{\"\"db/id\"\":\"\"b\"\"}\",#annals/unchanged",
             ),
         ];
         for (name, text, whole, links) in cases {

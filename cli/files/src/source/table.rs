@@ -17,7 +17,7 @@ use super::positions::{PositionWriter, Positions};
 use crate::messages::{excerpt, malformed};
 use crate::names::{Header, is_called};
 use crate::reading::{Quotes, Reading};
-use crate::record::{Datum, Record};
+use crate::record::{Datum, ID, Record, UNCHANGED};
 use crate::spelling::array;
 use crate::{cell, sheet};
 
@@ -186,7 +186,7 @@ impl Table {
         let mut record = Vec::with_capacity(self.names.len());
         let is_empty = |cell: &Cell<'_>| cell.text.is_empty() || nulls.iter().any(|null| *null == cell.text);
         for (column, cell) in cells.iter().enumerate() {
-            if is_empty(cell) {
+            if is_empty(cell) || (cell.text == UNCHANGED && self.has_entity_id(cells)) {
                 continue;
             }
             let Some(name) = names.get(column) else {
@@ -212,6 +212,11 @@ impl Table {
             record.extend(empty.filter_map(|(_, name)| Some((name.clone()?, Datum::Null))));
         }
         Ok(record)
+    }
+
+    fn has_entity_id(&self, cells: &[Cell<'_>]) -> bool {
+        let id = self.names().zip(cells).find(|(name, _)| Header::read(name).name == ID);
+        id.is_some_and(|(_, cell)| cell.text.parse::<u64>().is_ok())
     }
 
     /// The value of a cell that is not empty; `None` for an empty array.

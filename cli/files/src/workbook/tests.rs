@@ -260,7 +260,7 @@ fn every_cell_of_a_generated_sheet_is_read_or_listed() {
             let (cell, value) = match rng.u8(..4) {
                 0 => (text(&at, &format!("{n},&quot;\n;")), Some(Datum::Text(format!("{n},\"\n;")))),
                 1 => (number(&at, 0, &n.to_string()), Some(Datum::Long(n))),
-                2 => (number(&at, 0, &fraction.to_string()), Some(Datum::Double(fraction))),
+                2 => (number(&at, 0, &fraction.to_string()), Some(Datum::Double(fraction, None))),
                 _ => (format!("<c r='{at}'><f>1+1</f></c>"), None),
             };
             formulas += usize::from(value.is_none());
@@ -277,7 +277,7 @@ fn every_cell_of_a_generated_sheet_is_read_or_listed() {
         assert_eq!((0..source.len()).map(row).collect::<Vec<(usize, Vec<Datum>)>>(), expected, "seed {seed}");
         let listed =
             source.notes().iter().any(|note| note.starts_with(&format!("skipped {formulas} formula")));
-        assert_eq!(listed, formulas > 0, "seed {seed}");
+        assert_eq!((listed, source.has_missing_results()), (formulas > 0, formulas > 0), "seed {seed}");
     }
 }
 

@@ -6,12 +6,13 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher;
 
-use annals_edn::{Edn, Error, Keyword, Node};
+use annals_edn::{Edn, Error, Keyword};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::effect::Effect;
 use super::file::{Conflict, Entities, ImportFile};
-use super::replacement::{Replacement, is_built_in, is_code};
+use super::replacement::{Replacement, is_built_in, maps_in};
+use super::reverse;
 use super::survey::Survey;
 
 /// An entity map with one of its keys.
@@ -32,10 +33,23 @@ struct Finder<'a> {
 /// # Errors
 /// Those of [`ImportFile::each_entity`].
 pub fn find(file: &ImportFile, survey: &mut Survey) -> Result<HashMap<usize, Conflict>, Error> {
-    let mut conflicts = HashMap::new();
-    if !file.replacement.is_on || (survey.firsts.is_empty() && !survey.has_indirect_keys) {
-        return Ok(conflicts);
+    if !file.replacement.is_on {
+        return Ok(HashMap::new());
     }
+    let mut conflicts = if survey.has_reverse { reverse::find(file)? } else { HashMap::new() };
+    if !survey.firsts.is_empty() || survey.has_indirect_keys {
+        conflicts.extend(among_descriptions(file, survey)?);
+    }
+    for at in conflicts.keys() {
+        survey.effects[*at] = Effect::Creates;
+        survey.firsts.remove(at);
+    }
+    Ok(conflicts)
+}
+
+/// The conflicts between maps with the same key.
+fn among_descriptions(file: &ImportFile, survey: &Survey) -> Result<HashMap<usize, Conflict>, Error> {
+    let mut conflicts = HashMap::new();
     let repeated = HashSet::<usize>::from_iter(survey.firsts.iter().flat_map(|(at, first)| [*at, *first]));
     let mut finder = Finder {
         replacement: &file.replacement,
@@ -46,10 +60,6 @@ pub fn find(file: &ImportFile, survey: &mut Survey) -> Result<HashMap<usize, Con
         |at| survey.has_indirect_keys || repeated.contains(&at),
         |at, form| conflicts.extend(finder.record(at, &form).map(|conflict| (at, conflict))),
     )?;
-    for at in conflicts.keys() {
-        survey.effects[*at] = Effect::Creates;
-        survey.firsts.remove(at);
-    }
     Ok(conflicts)
 }
 
@@ -102,24 +112,13 @@ impl Finder<'_> {
 
     /// The maps of `form`, at any depth, that have a key and more.
     fn descriptions<'a>(&self, form: &'a Edn) -> Vec<Description<'a>> {
-        let (mut found, mut forms) = (Vec::new(), vec![form]);
-        while let Some(map) = forms.pop() {
-            match &map.node {
-                Node::Map(entries) => {
-                    let keys = self.replacement.keys(map).filter(|_| entries.len() > 1);
-                    found.extend(keys.map(|key| Description { key, map }));
-                    forms.extend(entries.iter().filter(|(key, _)| !is_code(key)).map(|(_, value)| value));
-                }
-                Node::Vector(items) | Node::List(items) | Node::Set(items) => forms.extend(items),
-                _ => {}
-            }
-        }
-        found
+        let maps = maps_in(form).filter(|map| map.as_map().is_some_and(|entries| entries.len() > 1));
+        maps.flat_map(|map| self.replacement.keys(map).map(move |key| Description { key, map })).collect()
     }
 }
 
-/// The attributes of a map with their values, nil included. A file may change the schema in steps, and add to a reverse
-/// attribute.
+/// The attributes of a map with their values, nil included. A file may change the schema in steps, and [`reverse`]
+/// checks the reverse attributes.
 fn values(map: &Edn) -> impl Iterator<Item = (&str, &Edn)> {
     let all =
         map.as_map().unwrap_or_default().iter().filter_map(|(key, value)| Some((key.as_keyword()?, value)));

@@ -22,6 +22,7 @@ use crate::import::dated::file::Opened;
 use crate::import::declarations::Declarer;
 use crate::import::describe::{describe, effects, notes, question};
 use crate::import::digits::Digits;
+use crate::import::effect::Effect;
 use crate::import::file::ImportFile;
 use crate::import::leftovers::send_left;
 use crate::import::path::{self, Path};
@@ -198,6 +199,13 @@ async fn examine(
     {
         return Err(error);
     }
+    if file.source.has_missing_results()
+        && !arguments.merge
+        && survey.count(Effect::Updates).is_some()
+        && !runs::is_unfinished(client, database, file).await?
+    {
+        return Err(prefixed(file.path.display(), &missing_results()));
+    }
     match survey.check_references(file, later, &reading) {
         Err(error) if error.code() == Code::NotAnEntity && has_policy(client, database).await => {
             note(format_args!("warning: {} or is hidden by your policy", error.message()));
@@ -208,6 +216,11 @@ async fn examine(
     (file.effects, file.schema) = (survey.effects.clone(), take(&mut survey.schema));
     file.linked_keys = take(&mut survey.linked_keys);
     Ok(survey)
+}
+
+fn missing_results() -> Error {
+    Error::new(Code::InvalidArgument, "its formulas without a stored result would remove existing values")
+        .hint("save the workbook in a spreadsheet application to calculate them; --merge keeps those values")
 }
 
 /// Asks for confirmation and prepares the schema. A dry run instead collects in `undeclared` the attributes that it would

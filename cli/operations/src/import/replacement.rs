@@ -24,6 +24,8 @@ pub struct Replacement {
     lists: HashSet<Keyword>,
     components: HashSet<Keyword>,
     references: HashSet<Keyword>,
+    /// Those that have the exact text of another attribute.
+    exact_texts: HashSet<Keyword>,
     /// The file has the records that an import has rejected.
     is_retry: bool,
 }
@@ -39,6 +41,7 @@ impl Replacement {
             lists: schema.idents(|attribute| attribute.many),
             components: schema.idents(|attribute| attribute.component),
             references: schema.idents(|attribute| attribute.value_type == Type::Ref),
+            exact_texts: schema.idents(|attribute| schema.is_exact_text(&attribute.ident)),
             is_retry,
         }
     }
@@ -46,6 +49,11 @@ impl Replacement {
     /// The attributes whose nested objects are replaced, so that they need no key.
     pub fn owners(&self) -> Option<&HashSet<Keyword>> {
         self.is_on.then_some(&self.components)
+    }
+
+    /// Whether an attribute has cardinality many.
+    pub fn is_list(&self, ident: &Keyword) -> bool {
+        self.lists.contains(ident)
     }
 
     /// The attributes and values by which an entity map identifies its entity. A lookup ref counts as its parts.
@@ -62,7 +70,7 @@ impl Replacement {
     }
 
     /// Whether a record is the rest of an imported one, as it is saved for a retry: an entity id, and references that could
-    /// not be written, unless the user has removed them. In a table, its other cells are empty.
+    /// not be written, unless the user has removed them.
     pub fn is_partial(&self, record: &Edn) -> bool {
         let is_link = |(ident, value): (&Keyword, &Edn)| self.references.contains(ident) || has_name(value);
         record.get(ID).is_some_and(|id| id.as_long().is_some())
@@ -73,7 +81,8 @@ impl Replacement {
 
     /// Whether `ident` is the attribute with the exact text of a list.
     fn is_list_text(&self, ident: &Keyword) -> bool {
-        ident.as_str().strip_suffix("-exact").is_some_and(|list| self.lists.contains(&Keyword::new(list)))
+        self.exact_texts.contains(ident)
+            && ident.as_str().strip_suffix("-exact").is_some_and(|list| self.is_list(&Keyword::new(list)))
     }
 
     /// Removes the nils of a record that cannot remove a value, and returns whether it had any.
@@ -151,6 +160,24 @@ pub fn unsupported(error: &Error) -> Option<Error> {
 /// True for the attributes of the schema.
 pub fn is_built_in(ident: &Keyword) -> bool {
     ident.namespace().is_some_and(|it| it == "db" || it.starts_with("db."))
+}
+
+/// The entity maps of a record, at any depth.
+pub fn maps_in(record: &Edn) -> impl Iterator<Item = &Edn> {
+    let mut forms = vec![record];
+    std::iter::from_fn(move || {
+        while let Some(form) = forms.pop() {
+            match &form.node {
+                Node::Map(entries) => {
+                    forms.extend(entries.iter().filter(|(key, _)| !is_code(key)).map(|(_, value)| value));
+                    return Some(form);
+                }
+                Node::Vector(items) | Node::List(items) | Node::Set(items) => forms.extend(items),
+                _ => {}
+            }
+        }
+        None
+    })
 }
 
 /// The maps in a stored function are not entities.

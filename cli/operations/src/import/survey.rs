@@ -38,6 +38,8 @@ pub struct Survey {
     pub firsts: HashMap<usize, usize>,
     /// A nested map has a key and more, or a record has a lookup ref as its id.
     pub has_indirect_keys: bool,
+    /// A map has a reverse attribute.
+    pub has_reverse: bool,
     /// The keys that identify existing entities, as the file names them.
     pub updated_by: HashSet<Keyword>,
     /// The keys of records that references also name.
@@ -272,7 +274,10 @@ impl<'a> Scan<'a> {
             keys.extend(is_key.then_some((ident, value)));
             match attribute.map(|attribute| (&attribute.value_type, attribute.many)) {
                 Some((Type::Ref, _)) => self.reference(at, ident, value),
-                None if ident.name().starts_with('_') => self.reference(at, ident, value),
+                None if ident.name().starts_with('_') => {
+                    self.survey.has_reverse = true;
+                    self.reference(at, ident, value);
+                }
                 Some((Type::Tuple(slots), is_many)) if slots.contains(&Type::Ref) => {
                     for slot in ref_slots(slots, is_many, value) {
                         self.reference(at, ident, slot);

@@ -118,7 +118,7 @@ impl Mapper<'_> {
         let origin = Origin::Exact(column, self.survey.columns[column].form().scalar == Scalar::Any);
         self.plan.attributes.iter().position(|attribute| attribute.origin == origin).unwrap_or_else(|| {
             let name = format!("{}-exact", self.plan.attributes[self.attribute_of(column)].ident.name());
-            self.add(&[&name], &[column], origin);
+            self.add(&[&name], &[column], origin).doc = annals_files::schema::EXACT_DOC.to_owned();
             self.plan.attributes.len() - 1
         })
     }

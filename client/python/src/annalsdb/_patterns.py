@@ -1,5 +1,6 @@
 """Recognizes a pull, and the keys of its pattern, in the name of a column, which is its text in the query."""
 
+import json
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -40,7 +41,8 @@ def _key(spec: Any) -> str | None:
     if isinstance(spec, str):
         return spec[1:] if spec.startswith(":") else None
     if ":as" in spec[2:-1]:
-        return _key(spec[spec.index(":as", 2) + 1])
+        alias = spec[spec.index(":as", 2) + 1]
+        return json.loads(alias, strict=False) if alias[0] == '"' else _key(alias)
     return _key(_subject(spec)) if len(spec) > 2 else None
 
 

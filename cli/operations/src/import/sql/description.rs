@@ -33,6 +33,6 @@ pub fn check_constraints(plan: &Plan) -> Result<(), Error> {
     let message = format!("the source violates its own constraints: {}", plan.violations.join("; "));
     Err(Error::new(Code::InvalidArgument, message).hint(
         "nothing was written; correct those rows, or import them as they are: --foreign-keys enforces the constraints \
-         for later writes, --no-constraints enforces none",
+         for later writes, except a NOT NULL that rows violate; --no-constraints enforces none",
     ))
 }

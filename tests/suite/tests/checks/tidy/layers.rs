@@ -39,8 +39,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/operations/src/import",
         "input < location < parallel < unpack < effect < plan < schema_records < stages < replacement < digits < vectors < \
-         file < prepare < columns < survey < conflicts < describe < namespace < undo < presence < loaded < earlier < runs < \
-         revival < rejects_file < rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < \
+         file < prepare < columns < survey < reverse < conflicts < describe < namespace < undo < presence < loaded < earlier < \
+         runs < revival < rejects_file < rejections < send < leftovers < declarations < aliases < without_bulk < bulk < path < \
          without_sql < sql < dated < job",
     ),
 ];

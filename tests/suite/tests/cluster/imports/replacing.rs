@@ -183,7 +183,9 @@ fn a_comment_ends_at_a_carriage_return() {
 fn the_partial_row_of_a_retry_keeps_the_other_values_of_its_entity() {
     let people = "db/id,p/name,p/age,p/friends\n\
                   a,Ann,40,\"[{\"\"db/id\"\":\"\"b\"\"},{\"\"db/id\"\":\"\"c\"\"}]\"\nb,Bob,5,\nc,Cy,x,\n";
-    for is_reference_removed in [false, true] {
+    for (is_reference_removed, name) in
+        [false, true].into_iter().flat_map(|it| [(it, "p.rejected.csv"), (it, "p.csv")])
+    {
         let folder = Folder::empty();
         let cli = shop(&folder);
         let attributes = [("name", "string", "one"), ("age", "long", "one"), ("friends", "ref", "many")].map(
@@ -195,11 +197,11 @@ fn the_partial_row_of_a_retry_keeps_the_other_values_of_its_entity() {
         cli.ok("transact shop schema.edn");
         assert_exit(&import(&cli, "p.csv", people, ""), 12, "p.rejected.csv");
         let saved = std::fs::read_to_string(folder.path().join("p.rejected.csv")).expect("the saved rows");
-        let correct = |line: &str| match line.split_once(",,,") {
-            Some((id, _)) if is_reference_removed => format!("{id},,,\n"),
+        let correct = |line: &str| match line.split_once(",\"[") {
+            Some((others, _)) if is_reference_removed => format!("{others},\n"),
             _ => format!("{}\n", line.replace(",x,", ",7,")),
         };
-        imported(&cli, "p.rejected.csv", &String::from_iter(saved.lines().map(correct)), "");
+        imported(&cli, name, &String::from_iter(saved.lines().map(correct)), "");
         assert_eq!(values(&cli, ":p/age"), "[5 7 40]");
         assert_eq!(values(&cli, ":p/name"), r#"["Ann" "Bob" "Cy"]"#);
     }
@@ -215,4 +217,78 @@ fn the_text_of_a_list_has_its_empty_objects_and_ends_with_a_merge() {
     imported(&cli, "u.ndjson", r#"{"id": 1, "roles": ["c"]}"#, "--merge");
     assert_eq!(values(&cli, ":u/roles"), r#"["a" "b" "c"]"#);
     assert_eq!(values(&cli, ":u/roles-exact"), r#"["null"]"#);
+}
+
+#[test]
+fn an_attribute_of_the_user_is_not_taken_for_the_text_of_a_list() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    imported(&cli, "u.ndjson", r#"{"id": 1, "roles-exact": "mine"}"#, "--key id");
+    imported(&cli, "u.ndjson", r#"{"id": 1, "roles": ["a", "b"]}"#, "");
+    assert_exit(&import(&cli, "u.ndjson", r#"{"id": 1, "roles": ["b", "a"]}"#, ""), 12, "has another use");
+    assert_eq!(values(&cli, ":u/roles-exact"), r#"["mine"]"#);
+}
+
+#[test]
+fn a_list_must_agree_with_the_reverse_attributes_of_its_file() {
+    let (team, member) = ("{:u/id 1 :u/members [{:u/id 2}]}", "{:u/id 3 :u/_members [:u/id 1]}");
+    let both = "{:u/id 1 :u/members [{:u/id 2} [:u/id 3]]}";
+    let chief = |id| format!("{{:u/id {id} :u/_chief [:u/id 1]}}");
+    let cases = [
+        ([member, team], 12, "{:u/members [{:u/id 3}]}"),
+        ([team, member], 12, "{:u/members [{:u/id 2}]}"),
+        ([member, both], 0, "{:u/members [{:u/id 2} {:u/id 3}]}"),
+        ([&chief(2), &chief(3)], 12, "{:u/chief {:u/id 2}}"),
+    ];
+    for (records, exit, expected) in cases {
+        let folder = Folder::empty();
+        let cli = shop(&folder);
+        let schema = "[{:db/ident :u/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
+                       {:db/ident :u/members :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
+                       {:db/ident :u/chief :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]
+                      [{:u/id 1}] [{:u/id 2}] [{:u/id 3}]";
+        cli.write("schema.edn", schema);
+        cli.ok("transact shop schema.edn");
+        let output = import(&cli, "u.edn", &records.join("\n"), "");
+        assert_exit(&output, exit, if exit == 0 { "" } else { "(line 1)" });
+        assert_eq!(pull(&cli, "[{:u/members [:u/id]} {:u/chief [:u/id]}]", "[:u/id 1]"), expected);
+    }
+}
+
+#[test]
+fn json_numbers_keep_their_zeros_and_codes_are_not_dates() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    let records = r#"{"v": 1.10, "p": 10.00, "part": "4711-10-12", "until": "9999-12-31"} {"v": "2.0-rc", "part": "1001-01-02"}"#;
+    imported(&cli, "r.ndjson", &records.replace("} {", "}\n{"), "--type p=bigdec");
+    assert_eq!(
+        (values(&cli, ":r/v"), values(&cli, ":r/p")),
+        (r#"["1.10" "2.0-rc"]"#.into(), "[10.00M]".into())
+    );
+    assert_eq!(values(&cli, ":r/part"), r#"["1001-01-02" "4711-10-12"]"#);
+    assert!(values(&cli, ":r/until").contains("#inst"));
+}
+
+#[test]
+fn a_key_finer_than_a_millisecond_updates_no_other_entity() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    imported(&cli, "e.csv", "at,v\n2026-01-01 10:00:00,z\n", "--key at");
+    assert_exit(
+        &import(&cli, "e.csv", "at,v\n2026-01-01 10:00:00.000001,a\n", ""),
+        12,
+        "finer than a millisecond",
+    );
+    assert_eq!(values(&cli, ":e/v"), r#"["z"]"#);
+}
+
+#[test]
+fn the_text_of_a_list_follows_its_renamed_attribute() {
+    let folder = Folder::empty();
+    let cli = shop(&folder);
+    imported(&cli, "o.ndjson", r#"{"id": 1, "tags": ["b", "a"]}"#, "--key id");
+    cli.write("rename.edn", "[{:db/id :o/tags :db/ident :o/labels}]");
+    cli.ok("transact shop rename.edn");
+    imported(&cli, "o.ndjson", r#"{"id": 1, "labels": ["d", "c"]}"#, "");
+    assert_eq!(values(&cli, ":o/tags-exact"), r#"["[\"d\",\"c\"]"]"#);
 }
