@@ -58,6 +58,7 @@ use annals_operations::target::{INDEX_WAIT, is_standalone};
 use annals_server::process::ended;
 use annals_server::telemetry::writer::LastLines;
 use annals_transport::runtime::need_threads;
+use annals_wire::error::RECONNECT;
 use annals_wire::v1;
 use tokio::runtime::Builder;
 
@@ -254,7 +255,8 @@ async fn from_group_or_peers<T>(
         _ => "no transactor answered".to_string(),
     };
     let answer = peers.await.map_err(|error| {
-        if error.kind() == Kind::Forbidden {
+        // A peer server that has responded knows the cause.
+        if error.kind() == Kind::Forbidden || error.detail(RECONNECT).is_some() {
             return error;
         }
         Error::new(error.code(), format!("{why}, and {}", error.message()))

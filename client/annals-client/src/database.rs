@@ -26,12 +26,26 @@ impl Client {
     /// As [`Client::sync`].
     pub async fn db(&self, name: &str) -> Result<Db> {
         let v1::SyncResponse { incarnation, t, mark, .. } = self.synced(name, None, DEFAULT_TIMEOUT).await?;
-        let read = Read { with: With { incarnation, mark, ..With::new().at(t) }, ..Read::default() };
-        Ok(Db { client: self.clone(), name: name.into(), t, read })
+        Ok(Db::at(self, name, v1::Position { incarnation, t, mark }))
     }
 }
 
+/// Like [`Client::db`], but only as recent as the read level of `client` requires.
+///
+/// # Errors
+/// Those of a read.
+pub async fn db_at_level(client: &Client, name: &str) -> Result<Db> {
+    client.pull(name, "[:db/id]", &["0".to_owned()], &Read::default()).await?;
+    let unknown = || Error::new(Code::Internal, "the server has not reported the basis of a read");
+    Ok(Db::at(client, name, client.shared.basis.of(name).ok_or_else(unknown)?))
+}
+
 impl Db {
+    fn at(client: &Client, name: &str, v1::Position { incarnation, t, mark }: v1::Position) -> Db {
+        let read = Read { with: With { incarnation, mark, ..With::new().at(t) }, ..Read::default() };
+        Db { client: client.clone(), name: name.into(), t, read }
+    }
+
     /// The name of the database.
     #[must_use]
     pub fn name(&self) -> &str {

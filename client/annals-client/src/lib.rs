@@ -77,6 +77,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// Items for the other crates of this workspace. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::database::db_at_level;
     pub use crate::pinned::pinned;
     pub use crate::recovery::{claim_store, delete_database, own_credential, undelete_database};
     pub use crate::storage::{Upload, load, restore_at_once, restore_from_backup};

@@ -117,14 +117,17 @@ impl Client {
     }
 
     /// Lists the databases that the peer servers follow, sorted by name. Each entry comes from the most up-to-date peer
-    /// server.
+    /// server. At the default read level, that includes every acknowledged change.
     ///
     /// # Errors
-    /// `UNREACHABLE` if no peer server responds.
+    /// `UNREACHABLE` if no peer server responds, or at that level without a majority of the transactors.
     pub async fn databases_of_peers(&self) -> Result<Vec<v1::DatabaseInfo>> {
+        let may_be_stale = self.level != ReadLevel::Linearizable;
         let ask = |channel, head: Request<()>| async move {
             let mut request = head.map(|()| v1::ListDatabasesRequest {});
-            request.metadata_mut().insert(LINEARIZABLE, MetadataValue::from_static("false"));
+            if may_be_stale {
+                request.metadata_mut().insert(LINEARIZABLE, MetadataValue::from_static("false"));
+            }
             databases(channel).list_databases(request).await
         };
         let (pool, started) = (&self.shared.peers, Instant::now());

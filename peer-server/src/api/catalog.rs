@@ -127,6 +127,7 @@ impl Api {
             }
         };
         let db = self.forward.unless_cut_off(synced).await?;
+        position::complete_mark(&db).await;
         let (incarnation, t) = (incarnation_to_wire(db.incarnation()), db.basis().0);
         let mark = position::visible(caller, &request.database, db.mark()).0;
         Ok(v1::SyncResponse { incarnation, t, mark, ..v1::SyncResponse::default() })

@@ -150,7 +150,7 @@ impl Follower {
         if let Some((after, field)) = after.filter(|(after, _)| *after > t) {
             let message = format!("{field} is {after}, but the database is only at t {t}");
             return Err(Error::new(Code::InvalidArgument, message)
-                .hint("the database may have been recreated; read it again, and follow it from that t")
+                .hint("the database may have been recreated; read it again, and follow it from the position of that read")
                 .with("basis", t)
                 .with(FIELD, field));
         }
@@ -320,7 +320,7 @@ fn check_incarnation(database: &v1::DatabaseValue, incarnation: &[u8]) -> Result
     if database.incarnation == incarnation {
         return Ok(());
     }
-    Err(recreated(&database.name).hint("read the new database, and follow it from that t"))
+    Err(recreated(&database.name).hint("read the new database, and follow it from the position of that read"))
 }
 
 fn lost(name: &str, t: u64) -> Error {

@@ -1,9 +1,11 @@
 //! Finds out whether a database has a transaction that a client has seen, which a restore or a rollback can have lost
 //! (docs/design/failures.md#positions).
 //!
-//! A read never fetches a segment for a mark. If the transaction is only in the index, it compares the instant alone.
+//! A read never fetches a segment for a mark. If the transaction is only in the index, it compares the instant alone. A server
+//! that has loaded a database without novelty therefore issues marks without an id, until a write or a `Sync`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_peer::Database;
@@ -17,6 +19,9 @@ use super::Api;
 use super::read::request::BASIS_TIMEOUT;
 use crate::Result;
 
+/// How long [`complete_mark`] waits for the store.
+const MARK_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The outcome of [`find`].
 pub(super) struct Found {
     /// The database of that name. It is another one if this server has reloaded it meanwhile.
@@ -28,6 +33,14 @@ pub(super) struct Found {
 /// The position of the basis of `db`.
 pub(super) fn position_of(db: &Db) -> v1::Position {
     v1::Position { incarnation: incarnation_to_wire(db.incarnation()), t: db.basis().0, mark: db.mark().0 }
+}
+
+/// Gives the mark of `db` its transaction id. If the store fails, the mark has only the instant.
+pub(super) async fn complete_mark(db: &Db) {
+    if db.has_partial_mark() {
+        let db = db.clone();
+        _ = tokio::time::timeout(MARK_TIMEOUT, tokio::task::spawn_blocking(move || db.complete_mark())).await;
+    }
 }
 
 /// Looks for a transaction `t` that satisfies `is_same`. This server may lag, so it catches up before it gives up.

@@ -98,7 +98,8 @@ pub(super) fn cut_off(maybe_applied: bool) -> Error {
         true => Error::new(Code::UnknownOutcome, message)
             .hint("retry on another peer server with the same transaction id; it is committed at most once"),
         false => Error::new(Code::Unreachable, message)
-            .hint("retry on another peer server, or check that the transactors are running"),
+            .hint("retry on another peer server, or check that a majority of the transactors is running; without one, \
+                   only the read level session can read possibly stale data"),
     };
     error.with(RECONNECT, true)
 }

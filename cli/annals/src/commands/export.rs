@@ -4,7 +4,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use annals_client::{Client, Edn, Read, With};
+use annals_client::internal::db_at_level;
+use annals_client::{Client, Edn};
 use annals_edn::counted;
 use annals_edn::{Error, Keyword};
 use annals_files::{Attribute, Type};
@@ -19,7 +20,6 @@ use annals_operations::export::write::Writer;
 use annals_operations::export::{format, history, schema};
 use annals_operations::failure::Failure;
 use annals_operations::formats::parquet;
-use annals_operations::history::log::latest_t;
 use annals_operations::policy::has_policy;
 use annals_operations::report::Progress;
 
@@ -47,11 +47,9 @@ struct Export<'a> {
 
 pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let format = format::choose(arguments)?.importable();
-    let t = latest_t(&Reader { client, database: &arguments.database, read: Read::default() })
-        .await?
-        .cast_unsigned();
-    let read = Read { with: With::new().at(t), ..Read::default() };
-    let reader = Reader { client, database: &arguments.database, read };
+    let db = db_at_level(client, &arguments.database).await?;
+    let (t, reader) =
+        (db.basis_t(), Reader { client, database: &arguments.database, read: db.read().clone() });
     if arguments.history {
         return export_history(reader, arguments, t).await;
     }

@@ -67,7 +67,7 @@ struct Snapshot<'a> {
 
 impl<'a> Snapshot<'a> {
     async fn of(client: &'a Client, database: &'a str) -> Result<Snapshot<'a>, Error> {
-        let db = client.db(database).await?;
+        let db = annals_client::internal::db_at_level(client, database).await?;
         let mut read: Read = db.read().clone();
         read.options.timeout_ms = TIMEOUT.as_millis() as u32;
         Ok(Snapshot { reader: Reader { client, database, read }, t: db.basis_t() })

@@ -294,7 +294,7 @@ class Attempts:
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""
-        self._deadline, self._progressed = time.monotonic() + self._timeout, True
+        self._deadline, self._progressed, self._cause = time.monotonic() + self._timeout, True, None
         self._routed.progressed()
 
     def failed(self, failure: Exception | None) -> float:
@@ -325,9 +325,16 @@ class Attempts:
             return 0
         if self._call.recover(error):
             return 0
+        if self._cause and error.code == "DEADLINE_EXCEEDED" and self._is_explained_by(self._cause):
+            raise self._call.final(self._cause) from None
         if not (_is_transient(error) or (self._call.endless and error.code == "DEADLINE_EXCEEDED")):
             raise self._call.final(error) from None
         return self._fail_over(error)
+
+    def _is_explained_by(self, cause: AnnalsError) -> bool:
+        """Returns whether a timeout is due to an earlier report of an outage. A read may just be slow."""
+        is_outage = cause.code in ("UNREACHABLE", "ACCESS_STALE") and "reconnect" in cause.details
+        return is_outage and not (self._call.endless or self._call.database)
 
     def _fail_over(self, error: AnnalsError) -> float:
         """Returns the pause before the attempt on the next route, or raises if that is pointless."""

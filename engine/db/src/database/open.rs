@@ -101,6 +101,9 @@ impl Db {
             );
             return Err(Error::new(Code::Diverged, message));
         }
+        if let Some(id) = self.known_id(t) {
+            base.last_id.known.get_or_init(|| id);
+        }
         let schemas = Arc::new(self.sources.schemas.rebased(&base));
         Ok(self.regenerated(self.indexed_on(base), schemas))
     }

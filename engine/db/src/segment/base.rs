@@ -1,6 +1,6 @@
 //! A root opened for reading. All its segments except the leaves are in memory.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use rustc_hash::FxHashSet;
 
@@ -49,6 +49,15 @@ pub struct Base {
     ids: Arc<[Tree]>,
     words: Option<WordTree>,
     port: Arc<dyn SegmentPort>,
+    pub(crate) last_id: Arc<LastId>,
+}
+
+/// The client id of the last transaction of a root, which is stored only in a leaf of the log.
+#[derive(Default)]
+pub(crate) struct LastId {
+    pub(crate) known: OnceLock<Option<u128>>,
+    /// held while that leaf is fetched, so that a stalled store blocks only one thread
+    pub(crate) fetching: Mutex<()>,
 }
 
 /// The trees of one level, by index in the order of [`Index::ALL`].
@@ -108,6 +117,7 @@ impl Base {
             ids: ids.into(),
             words: root.words().map(|_| WordTree(words)),
             port,
+            last_id: Arc::default(),
         })
     }
 

@@ -398,8 +398,8 @@ impl AccessControl {
             "this server has no recent contact with the cluster, so it cannot confirm the caller's rights";
         Err(Error::new(Code::AccessStale, message)
             .hint(
-                "retry on another server, and check that the transactors are reachable; to keep reading for \
-                 longer in an outage, raise auth.stale_after_ms on the peer servers",
+                "retry on another server, and check that a majority of the transactors is reachable; to read possibly \
+                 stale data in an outage, use the read level session, and raise auth.stale_after_ms on the peer servers",
             )
             .with(REASON, "stale")
             .with(RECONNECT, true))

@@ -120,7 +120,7 @@ async fn the_peers_tell_what_they_know_when_no_transactor_answers() {
     signal(Signal::KILL, load::leader(&client).await.pid);
 
     let ask = |arguments: &[&str]| folder.command(arguments).spawn().expect("annals starts");
-    let asked = [ask(&["db", "list"]), ask(&["status"])];
+    let asked = [ask(&["--read-level=session", "db", "list"]), ask(&["status"])];
     let [list, status] = asked.map(|command| command.wait_with_output().expect("it is ours"));
     for output in [&list, &status] {
         assert_eq!(output.status.code(), Some(0), "{}", errors(output));

@@ -68,7 +68,11 @@ async fn a_peer_server_lists_the_databases_of_a_majority_unless_asked_for_its_ow
     }
     signal(Signal::KILL, load::leader(&client).await.pid);
     assert_eq!(list().await, Err(Code::Unreachable));
-    assert!(client.databases_of_peers().await.expect("the local list").iter().any(|it| it.name == DATABASE));
+    let known = client.with_read_level(ReadLevel::Session).databases_of_peers().await;
+    assert!(known.expect("the local list").iter().any(|it| it.name == DATABASE));
+    let confirmed = tokio::time::timeout(Duration::from_secs(3), client.databases_of_peers()).await;
+    assert!(!matches!(confirmed, Ok(Ok(_))), "the list may be stale");
+    folder.ok(&["--read-level=session", "schema", "dump", DATABASE]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -22,7 +22,7 @@ const SAME_TIME: &str = r#"{:db/id "annals.tx" :db/txInstant #inst "2020-01-01"}
 /// A transactor with a snapshot of its volume, and a peer server. The snapshot has t 2 and the sum 1.
 struct Site {
     transactor: Option<Process>,
-    _peer: Process,
+    peer: Option<Process>,
     client: Client,
     /// What every transaction says about itself.
     annotation: &'static str,
@@ -40,8 +40,8 @@ impl Site {
             copy(&volume, &snapshot).expect("a copy");
         }
         let transactor = folder.start_server("node-1", &[]);
-        let peer = folder.start_server("peer-1", &[&format!("listen={}", folder.profile().endpoints[0])]);
-        Site { transactor: Some(transactor), _peer: peer, client: folder.client(), annotation, folder }
+        let peer = Some(start_peer(&folder));
+        Site { transactor: Some(transactor), peer, client: folder.client(), annotation, folder }
     }
 
     /// Adds `count` items of the value `n`, with a client of its own.
@@ -69,6 +69,10 @@ impl Site {
     async fn follow_from(&self, position: &str) -> Result<Follow> {
         self.client.follow_from(DATABASE, position, &Read::default()).await
     }
+}
+
+fn start_peer(folder: &Folder) -> Process {
+    folder.start_server("peer-1", &[&format!("listen={}", folder.profile().endpoints[0])])
 }
 
 /// The directories of the transactor, each with its snapshot.
@@ -173,6 +177,20 @@ async fn sessions_tokens_and_subscriptions_recover_from_a_rollback() {
         site.add(more, 100).await;
         assert_eq!(value.query(SUM, &[]).await.err().map(|error| error.code()), Some(Code::Diverged));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_position_of_an_indexed_transaction_is_that_of_its_commit() {
+    let mut site = Site::start(SAME_TIME).await;
+    site.client.transact(DATABASE, &site.item(10)).await.expect("a commit");
+    let committed = site.client.read_token(DATABASE);
+    site.client.checkpoint(DATABASE, PATIENCE).await.expect("an index");
+    let reader = site.folder.client();
+    assert_eq!((sum(&reader).await, reader.read_token(DATABASE)), (11, committed.clone()));
+
+    site.peer.take().expect("it runs").kill();
+    site.peer = Some(start_peer(&site.folder));
+    assert_eq!(site.folder.client().db(DATABASE).await.expect("a value").position(), committed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

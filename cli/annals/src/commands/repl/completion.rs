@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_client::{Client, Read};
+use annals_client::{Client, Read, ReadLevel};
 use annals_edn::is_name;
 
 use super::command::COMMANDS;
@@ -83,7 +83,8 @@ async fn fetch(
 ) -> annals_client::Result<Vec<String>> {
     match (lookup, database) {
         (Lookup::Databases, _) => {
-            Ok(client.databases_of_peers().await?.into_iter().map(|database| database.name).collect())
+            let databases = client.with_read_level(ReadLevel::Session).databases_of_peers().await?;
+            Ok(databases.into_iter().map(|database| database.name).collect())
         }
         (Lookup::Idents | Lookup::Functions, Some(database)) => {
             let (colon, prefix) = word.strip_prefix(':').map_or(("", word), |prefix| (":", prefix));
