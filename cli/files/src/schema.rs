@@ -394,6 +394,8 @@ pub struct Schema {
     columns: HashMap<Keyword, String>,
     /// The attributes whose documentation is [`EXACT_DOC`].
     exact_texts: HashSet<Keyword>,
+    /// Those that are named after a former ident, by the current one.
+    texts_of_renamed: HashMap<Keyword, Keyword>,
     /// The members of each composite.
     members: BTreeMap<Keyword, Vec<Keyword>>,
     /// The current ident for each former ident that still resolves.
@@ -428,6 +430,10 @@ impl Schema {
 
     /// Records that the ident `former` still resolves to the attribute `current`.
     pub fn add_former_ident(&mut self, former: Keyword, current: Keyword) {
+        let text = Keyword::new(format!("{}-exact", former.as_str()));
+        if self.exact_texts.contains(&text) {
+            self.texts_of_renamed.insert(current.clone(), text);
+        }
         self.renamed.insert(former, current);
     }
 
@@ -475,15 +481,9 @@ impl Schema {
         self.members.values().any(|members| members.contains(ident))
     }
 
-    /// The attribute that an import has declared for the exact text of `ident`, under any name of that.
-    pub(crate) fn exact_text_of(&self, ident: &Keyword) -> Option<Keyword> {
-        let current = self.renamed.get(ident).unwrap_or(ident);
-        let former = self.renamed.iter().filter(|(_, to)| *to == current).map(|(former, _)| former);
-        let mut texts =
-            [current].into_iter().chain(former).map(|name| Keyword::new(format!("{}-exact", name.as_str())));
-        texts
-            .find(|text| self.is_exact_text(text))
-            .map(|text| self.renamed.get(&text).cloned().unwrap_or(text))
+    /// The attribute for the exact text of `ident`, if that has the name of a former ident.
+    pub(crate) fn exact_text_of_renamed(&self, ident: &Keyword) -> Option<&Keyword> {
+        self.texts_of_renamed.get(ident)
     }
 
     /// Whether an import has declared an attribute for the exact text of another one.

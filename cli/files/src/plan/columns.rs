@@ -177,9 +177,7 @@ impl<'a> PlanBuilder<'a> {
             component: is_component(&header, column, &found.value_type),
             composite: false,
         });
-        if is_identity && attribute.unique != Some(Unique::Identity) {
-            return Err(not_an_identity(&attribute.ident));
-        }
+        check_identity(&attribute, is_identity)?;
         let list_note = list_note(&header, column, &attribute, known.is_none(), is_chosen || choices.merges);
         let list_note = list_note.filter(|_| !is_exported);
         let note = found.note.into_iter().chain(list_note).reduce(|one, other| format!("{one}; {other}"));
@@ -201,9 +199,7 @@ impl<'a> PlanBuilder<'a> {
             && !is_exported
         {
             keys::check(self.source, &self.path, &field, known.is_none())?;
-            if is_truncated && field.attribute.value_type == Type::Instant {
-                return Err(keys::truncated(name, known.is_none()));
-            }
+            keys::check_precision(name, &field, is_truncated, known.is_none())?;
         }
         Ok(Some(field))
     }
@@ -227,7 +223,9 @@ impl<'a> PlanBuilder<'a> {
         let loses_order = !is_set && exact::loses_order(field, column);
         let is_needed = !field.may_round && (loses_order || exact::loses_digits(field, column));
         let Some(mut attribute) = exact::attribute_of(&field.attribute) else { return Ok(None) };
-        attribute.ident = self.schema.exact_text_of(&field.attribute.ident).unwrap_or(attribute.ident);
+        if let Some(text) = self.schema.exact_text_of_renamed(&field.attribute.ident) {
+            attribute.ident = text.clone();
+        }
         let (ident, known) = (attribute.ident.clone(), self.schema.get(attribute.ident.as_str()));
         let accept = type_flag(header.name, &field.attribute.value_type.to_string());
         let is_ours = self.schema.is_exact_text(&ident) && !self.schema.is_member(&ident);
@@ -391,12 +389,16 @@ fn key_column(columns: &Columns, key: &str) -> Result<String, Error> {
     Err(Error::new(Code::InvalidArgument, message).hint(format!("the columns are {}", names.join(", "))))
 }
 
-fn not_an_identity(ident: &Keyword) -> Error {
-    Error::new(Code::InvalidArgument, format!("{ident} already exists and is not a unique identity")).hint(
-        format!(
-            "make it a unique identity first: transact [{{:db/id {ident} :db/unique :db.unique/identity}}]"
-        ),
-    )
+/// Fails if `attribute` is the only key of the import, and is not a unique identity.
+fn check_identity(Attribute { ident, unique, .. }: &Attribute, is_only_key: bool) -> Result<(), Error> {
+    if !is_only_key || *unique == Some(Unique::Identity) {
+        return Ok(());
+    }
+    let hint = format!(
+        "make it a unique identity first: transact [{{:db/id {ident} :db/unique :db.unique/identity}}]"
+    );
+    Err(Error::new(Code::InvalidArgument, format!("{ident} already exists and is not a unique identity"))
+        .hint(hint))
 }
 
 /// True if one value of a key may have two spellings.

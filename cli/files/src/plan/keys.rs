@@ -57,14 +57,20 @@ pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> R
     Ok(())
 }
 
-/// The error for a key that has times finer than a millisecond. One of them could identify the entity of another file.
-pub fn truncated(column: &str, is_new: bool) -> Error {
+/// Rejects a key whose times are truncated to milliseconds, because one of them could identify the entity of another file.
+///
+/// # Errors
+/// `INVALID_ARGUMENT`.
+pub fn check_precision(column: &str, field: &Field, is_truncated: bool, is_new: bool) -> Result<(), Error> {
+    if !is_truncated || field.attribute.value_type != Type::Instant {
+        return Ok(());
+    }
     let message =
         format!("the key {column:?} has times finer than a millisecond, which an instant cannot tell apart");
     let apart = if is_new { type_flag(column, "string") } else { "a new string attribute".to_owned() };
     let truncate = type_flag(column, "instant");
-    Error::new(Code::InvalidArgument, message)
-        .hint(format!("{apart} keeps them distinct, {truncate} truncates them"))
+    Err(Error::new(Code::InvalidArgument, message)
+        .hint(format!("{apart} keeps them distinct, {truncate} truncates them")))
 }
 
 /// Each key with its record and its spelling. That of a JSON number is unknown.

@@ -166,10 +166,17 @@ fn a_pattern_converts_a_result_of_any_type() {
     let cases = [
         ("?m", "[(get ?m :k) ?x] [?o :order/price ?x]", "{:k 9}", "[2]"),
         ("?m", "[?o :order/price ?x] [(get ?m :k) ?x]", "{:k 9.0}", "[2]"),
-        ("?m", "[(get ?m :k) ?x] (not [?o :order/price ?x])", "{:k 9}", "[1 3]"),
+        ("?m", "[(get ?m :k) ?x] (not [?o :order/price ?x])", "{:k 9}", "[1 3 4]"),
         ("?m", "[(get ?m :k) ?x] [?o :order/price ?x]", "{:k :none}", "[]"),
         ("?m", "[(get ?m :k) [?x ...]] [?o :order/price ?x]", "{:k [9 nil 9M]}", "[2]"),
         ("?m", "[(get ?m :k) ?n]", "{:k 3M}", "[3]"),
+        ("?m", "[(get ?m :k) ?x] [?o :order/placed ?x]", r#"{:k "2021-05-01"}"#, "[2]"),
+        (
+            "?m",
+            "[(get ?m :k) ?x] [?o :order/token ?x]",
+            r#"{:k "f81d4fae-7dec-11d0-a765-00a0c91e6bf6"}"#,
+            "[1]",
+        ),
         ("?k", "[(+ ?k 4) ?x] [?o :order/price ?x]", "5", "[2]"),
         (
             "?m",
