@@ -136,6 +136,7 @@ step_features() { # a workspace build enables all of them
 step_single-crates() { # `cargo test -p CRATE` has only the features that this crate names
     cargo tree --locked --depth 0 --prefix none | awk 'NF {print $1}' | xargs -n 1 cargo check --locked --all-targets -p
 }
+step_oldest-crates() { tests/clients/rust-oldest; }
 step_doctests() { libtest --workspace --doc; }
 step_documentation() { RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked; }
 step_kubernetes() { tests/deploy/run test_kubernetes.py --junitxml "$PWD/$logs/kubernetes.xml"; }
@@ -168,7 +169,7 @@ prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
         cluster-tests | core-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
-        simulation | wasm | features | single-crates | doctests | documentation | advisories | kubelet | counts) ;;
+        simulation | wasm | features | single-crates | oldest-crates | doctests | documentation | advisories | kubelet | counts) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
 }
