@@ -47,6 +47,32 @@ pub(super) fn like(datum: &Datum, other: &Datum, relation: Relation) -> CallResu
     }
 }
 
+/// `datum`, which a pattern matches with values of the type of `other`.
+///
+/// # Errors
+/// `INCOMPARABLE_TYPES` if it would match one only after a conversion, as 9 would match 9M.
+pub(super) fn require_like(datum: &Datum, other: &Datum) -> CallResult {
+    use ValueType::{BigInt, Double, Float, Long, Ref};
+    let type_of = |datum: &Datum| datum.value().map(annals_db::Value::value_type);
+    let (Some(own), Some(wanted)) = (type_of(datum), type_of(other)) else { return Ok(datum.clone()) };
+    if own == wanted || matches!((own, wanted), (Ref | BigInt, Long) | (Float, Double)) {
+        return Ok(datum.clone());
+    }
+    let Some(meant) = converted(&datum.to_edn(), wanted, Relation::Equality) else {
+        return Ok(datum.clone());
+    };
+    let (shown, name) = (show(datum), wanted.name());
+    Err(Error::new(
+        Code::IncomparableTypes,
+        format!("{shown} ({}) cannot match a value of the type {name}", own.name()),
+    )
+    .with("value", shown)
+    .with("expected", name)
+    .hint(format!(
+        "pass {meant} instead, or bind the stored value to another variable and compare the two with ="
+    )))
+}
+
 /// The instant that a string spells. A space can stand for the `T`.
 pub(crate) fn spelled_instant(text: &str) -> Option<i64> {
     let text = text.trim_ascii();

@@ -108,6 +108,9 @@ impl Function {
     /// Keeps an optional value from reaching a clause as nil.
     pub(crate) const IS_PRESENT: Function = Function::Scalar(Scalar(u16::MAX - 3));
 
+    /// Returns its first argument, unless that is written for the type of the second ([`conversion::require_like`]).
+    pub(crate) const REQUIRE_LIKE: Function = Function::Scalar(Scalar(u16::MAX - 6));
+
     /// Converts its first argument to the type of the second ([`conversion::like`]).
     pub(crate) const fn convert_like(relation: Relation) -> Function {
         Function::Scalar(Scalar(u16::MAX - 4 - relation as u16))
@@ -139,15 +142,16 @@ impl Function {
 }
 
 /// The markers from this index on are comparisons. Of two with one name, the first is for resolved idents.
-const FIRST_BY_VALUE: usize = 6;
+const FIRST_BY_VALUE: usize = 7;
 
-static MARKERS: [Entry; 16] = [
+static MARKERS: [Entry; 17] = [
     entry("no-match", 0, ANY, |_| Err(Error::new(Code::Internal, "an optional was planned as an or"))),
     entry("over", 1, ANY, |_| Err(Error::new(Code::Internal, "a window was planned as a function"))),
     entry("nil?", 1, 1, |args| Ok(Datum::bool(matches!(args[0], Datum::Nil)))),
     entry("some?", 1, 1, |args| Ok(Datum::bool(!matches!(args[0], Datum::Nil)))),
     entry("convert", 2, 2, |args| conversion::like(&args[0], &args[1], Relation::Equality)),
     entry("convert", 2, 2, |args| conversion::like(&args[0], &args[1], Relation::Order)),
+    entry("check-type", 2, 2, |args| conversion::require_like(&args[0], &args[1])),
     entry("=", 1, ANY, |args| by_value::all_equal(args, Idents::Resolved).map(Datum::bool)),
     entry("=", 1, ANY, |args| by_value::all_equal(args, Idents::Unresolved).map(Datum::bool)),
     entry("not=", 1, ANY, |args| Ok(Datum::bool(!by_value::all_equal(args, Idents::Resolved)?))),

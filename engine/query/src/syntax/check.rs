@@ -138,10 +138,10 @@ pub(crate) fn check_for_views(
     defaults::convert(&mut query, inputs);
     let mut expectations = mistakes::Expectations::default();
     if query.dialect == Dialect::Native {
-        let conversions;
-        (expectations, conversions) = mistakes::check(&mut query, inputs, &mut departures)?;
+        let type_tests;
+        (expectations, type_tests) = mistakes::check(&mut query, inputs, &mut departures)?;
         multiplicity::resolve(&mut query, inputs, &mut departures)?;
-        conversions.apply(&mut query);
+        type_tests.apply(&mut query);
     }
     expressions::resolve(&mut query, &mut departures)?;
     nullable::add_tests(&mut query, &mut departures);

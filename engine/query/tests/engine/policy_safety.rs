@@ -61,6 +61,7 @@ fn a_claim_of_the_wrong_type_grants_nothing() {
     let level = "[?e :doc/level ?l]";
     let cases: Vec<(&str, String, &str, &[&str])> = vec![
         ("?c", format!("{level} (not [(identity ?c) [?l ...]])"), "[9]", &["[\"9\"]"]),
+        ("?c", "[(identity ?c) [?l ...]] [?e :doc/level ?l]".into(), "[1]", &["[\"001\"]", "[1.0]"]),
         ("?c", "[?e :doc/level 1] (not [(ground [8 9]) [?c ...]])".into(), "1", &["\"9\"", "[9]"]),
         ("?c", "[?e :doc/kind ?k] (not [(name ?k) ?c])".into(), "\"b\"", &["[\"b\"]", ":b"]),
         ("?c", "[?e :doc/name ?n] [(tuple ?n ?c) ?k] (not [_ :ban/key ?k])".into(), "7", &["\"7\""]),

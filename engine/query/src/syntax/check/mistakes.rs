@@ -30,7 +30,7 @@ use super::{Departure, InputShape};
 use crate::syntax::ast::{Query, SourceId};
 pub use columns::column_types;
 pub(crate) use conversion::{equals_no_float, identifier_in_tuple, incomparable};
-use edits::Conversions;
+use edits::TypeTests;
 use inference::Inference;
 pub(crate) use joins::{check_correlation, check_parameters};
 pub(crate) use types::{Relation, Types};
@@ -47,7 +47,7 @@ pub(crate) struct Expectations {
     pub rule_sources: Vec<Option<SourceId>>,
 }
 
-/// Checks `query`, whose rule calls and scopes are resolved, and rewrites its comparisons. The caller applies the conversions
+/// Checks `query`, whose rule calls and scopes are resolved, and rewrites its comparisons. The caller adds the type tests
 /// once it knows which rows the aggregates count.
 ///
 /// # Errors
@@ -56,7 +56,7 @@ pub(super) fn check(
     query: &mut Query,
     inputs: &[InputShape],
     departures: &mut Vec<Departure>,
-) -> Result<(Expectations, Conversions), Error> {
+) -> Result<(Expectations, TypeTests), Error> {
     let inference = Inference::new(query, inputs);
     inference.walk(&mut |scope, _, clause| literals::check(&inference, scope, clause))?;
     joins::check(&inference)?;

@@ -162,28 +162,28 @@ fn a_computed_value_of_any_type_is_compared_by_its_meaning() {
 }
 
 #[test]
-fn a_pattern_converts_a_result_of_any_type() {
+fn a_pattern_rejects_a_result_that_only_its_type_keeps_from_matching() {
+    let uuid = r#""f81d4fae-7dec-11d0-a765-00a0c91e6bf6""#;
     let cases = [
-        ("?m", "[(get ?m :k) ?x] [?o :order/price ?x]", "{:k 9}", "[2]"),
-        ("?m", "[?o :order/price ?x] [(get ?m :k) ?x]", "{:k 9.0}", "[2]"),
-        ("?m", "[(get ?m :k) ?x] (not [?o :order/price ?x])", "{:k 9}", "[1 3 4]"),
-        ("?m", "[(get ?m :k) ?x] [?o :order/price ?x]", "{:k :none}", "[]"),
-        ("?m", "[(get ?m :k) [?x ...]] [?o :order/price ?x]", "{:k [9 nil 9M]}", "[2]"),
-        ("?m", "[(get ?m :k) ?n]", "{:k 3M}", "[3]"),
-        ("?m", "[(get ?m :k) ?x] [?o :order/placed ?x]", r#"{:k "2021-05-01"}"#, "[2]"),
-        (
-            "?m",
-            "[(get ?m :k) ?x] [?o :order/token ?x]",
-            r#"{:k "f81d4fae-7dec-11d0-a765-00a0c91e6bf6"}"#,
-            "[1]",
-        ),
-        ("?k", "[(+ ?k 4) ?x] [?o :order/price ?x]", "5", "[2]"),
-        (
-            "?m",
-            "[(get ?m :k) ?x] [(q [:find ?o . :in $ ?x :where [?o :order/price ?x]] $ ?x) ?o]",
-            "{:k 9}",
-            "[2]",
-        ),
+        ("[(get ?m :k) ?x] [?o :order/price ?x]", "9", "9M", "[2]"),
+        ("[?o :order/price ?x] [(get ?m :k) ?x]", "9.0", "9M", "[2]"),
+        ("[(get ?m :k) ?x] (not [?o :order/price ?x])", "9", "9M", "[1 3 4]"),
+        ("[(get ?m :k) [?x ...]] [?o :order/price ?x]", "[nil 9]", "[nil 9M :none]", "[2]"),
+        ("[(get ?m :k) ?n]", "3M", "3", "[3]"),
+        ("[(+ (get ?m :k) 4) ?x] [?o :order/price ?x]", "5", "5M", "[2]"),
+        ("[(get ?m :k) ?x] [?o :order/placed ?x]", r#""2021-05-01""#, r#"#inst "2021-05-01""#, "[2]"),
+        ("[(get ?m :k) ?x] [?o :order/token ?x]", uuid, &format!("#uuid {uuid}"), "[1]"),
+    ];
+    for (clauses, wrong, right, expected) in cases {
+        let (query, wrong) = (orders("?m", clauses), format!("{{:k {wrong}}}"));
+        let error = result_in(Dialect::Native, &shop(), &query, &wrong).expect_err(clauses);
+        assert_eq!(error.code(), Code::IncomparableTypes, "{clauses}: {error:?}");
+        assert_orders(&shop(), &[("?m", clauses, &format!("{{:k {right}}}"), expected)]);
+    }
+    // The second way out of the hint, and a value that has no such reading.
+    let cases = [
+        ("?m", "[(get ?m :k) ?x] [?o :order/price ?p] [(= ?p ?x)]", "{:k 9}", "[2]"),
+        ("?m", "[(get ?m :k) ?n]", "{:k 2.5}", "[]"),
     ];
     assert_orders(&shop(), &cases);
 }

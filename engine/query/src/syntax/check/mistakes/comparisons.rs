@@ -92,7 +92,7 @@ pub(super) fn check(inference: &Inference<'_>) -> Result<(Edits, Expectations), 
         checker.passed_literal(id, checker.usages.expected(parameters));
     }
     checker.check_grounds();
-    checker.convert_computed();
+    checker.test_computed();
     let Checker { usages, edits, literals, .. } = checker;
     let inputs = usages.input_tests(inference.query);
     Ok((edits, Expectations { literals, inputs, rule_sources: inference.rule_sources.clone() }))

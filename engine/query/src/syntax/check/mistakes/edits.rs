@@ -18,13 +18,13 @@ pub(super) struct Edits {
     arguments: FxHashMap<*const Call, Vec<(usize, Adaptation)>>,
     /// the functions that replace those of calls
     functions: FxHashMap<*const Call, Function>,
-    conversions: Conversions,
+    type_tests: TypeTests,
     departures: Vec<Departure>,
 }
 
-/// The variables whose function's result is converted, each with its new type.
+/// The variables whose function's result is tested in each row, each with the type that patterns match it with.
 #[derive(Default)]
-pub(crate) struct Conversions(FxHashMap<VarId, ValueType>);
+pub(crate) struct TypeTests(FxHashMap<VarId, ValueType>);
 
 /// A function that is applied to an argument first.
 #[derive(Clone, Copy, PartialEq)]
@@ -82,17 +82,20 @@ impl Edits {
         }
     }
 
-    /// Converts what `call` binds to `var`.
-    pub(super) fn convert_result(&mut self, query: &Query, call: &Call, var: VarId, ty: ValueType) {
-        self.conversions.0.insert(var, ty);
+    /// Tests the type of what `call` binds to `var`.
+    pub(super) fn test_result(&mut self, query: &Query, call: &Call, var: VarId, ty: ValueType) {
+        self.type_tests.0.insert(var, ty);
         self.depart(
-            format!("{} is now converted to the type that it is matched with", query.name(var)),
+            format!(
+                "{} now fails if it has another type than the values that it is matched with",
+                query.name(var)
+            ),
             call.at.0,
         );
     }
 
     /// Returns the changes that remain.
-    pub(super) fn apply(mut self, query: &mut Query, departures: &mut Vec<Departure>) -> Conversions {
+    pub(super) fn apply(mut self, query: &mut Query, departures: &mut Vec<Departure>) -> TypeTests {
         departures.append(&mut self.departures);
         for (id, form) in self.constants.drain() {
             query.constants[id.0 as usize].form = form;
@@ -103,7 +106,7 @@ impl Edits {
             self.apply_to(clauses, vars, constants);
         }
         assert!(self.is_applied(), "no call has moved since its edit was recorded");
-        self.conversions
+        self.type_tests
     }
 
     fn is_applied(&self) -> bool {
@@ -136,8 +139,9 @@ impl Edits {
     }
 }
 
-impl Conversions {
-    /// Follows each of their calls with a conversion. That adds variables, which must not decide what an aggregate counts.
+impl TypeTests {
+    /// Follows each of their calls with a test, which binds the variable so that no pattern can discard its error. That
+    /// adds variables, which must not decide what an aggregate counts.
     pub(crate) fn apply(self, query: &mut Query) {
         if self.0.is_empty() {
             return;
@@ -152,19 +156,21 @@ impl Conversions {
     fn apply_to(&self, clauses: &mut Vec<Clause>, vars: &mut Vec<Var>, constants: &mut Vec<Constant>) {
         for mut clause in std::mem::take(clauses) {
             clause.bodies_mut().iter_mut().for_each(|body| self.apply_to(body, vars, constants));
-            let mut conversions = Vec::new();
+            let mut type_tests = Vec::new();
             if let Clause::Function(call, binding) = &mut clause {
                 for var in variables(binding) {
                     let Some(ty) = self.0.get(var) else { continue };
-                    let function = Function::convert_like(Relation::Equality);
-                    let converted = std::mem::replace(var, add_variable(vars, function));
+                    let function = Function::REQUIRE_LIKE;
+                    // Messages must show the name that the user wrote.
+                    vars.push(Var { name: vars[var.0 as usize].name.clone() });
+                    let tested = std::mem::replace(var, VarId(vars.len() as u32 - 1));
                     let args = vec![Arg::Var(*var), add_sample(constants, *ty)];
-                    conversions
-                        .push(Clause::Function(Call { function, args, ..*call }, Binding::Scalar(converted)));
+                    type_tests
+                        .push(Clause::Function(Call { function, args, ..*call }, Binding::Scalar(tested)));
                 }
             }
             clauses.push(clause);
-            clauses.append(&mut conversions);
+            clauses.append(&mut type_tests);
         }
     }
 }
@@ -193,7 +199,9 @@ impl Adaptation {
                 (Function::convert_like(relation), vec![value, add_sample(constants, ty)])
             }
         };
-        let result = add_variable(vars, function);
+        let result = VarId(vars.len() as u32);
+        // It is named like a nested call, so that it moves with the call that uses it.
+        vars.push(Var { name: Symbol::new(format!("?_adapted({})", function.name())) });
         call.args[position] = Arg::Var(result);
         Clause::Function(Call { function, args, number: call.number, at: call.at }, Binding::Scalar(result))
     }
@@ -206,12 +214,6 @@ fn variables(binding: &mut Binding) -> Vec<&mut VarId> {
         Binding::Collection(var) => var.iter_mut().collect(),
         Binding::Tuple(slots) | Binding::Relation(slots) => slots.iter_mut().flatten().collect(),
     }
-}
-
-/// The variable is named like a nested call, so that its clause moves with the call that uses it.
-fn add_variable(vars: &mut Vec<Var>, function: Function) -> VarId {
-    vars.push(Var { name: Symbol::new(format!("?_adapted({})", function.name())) });
-    VarId(vars.len() as u32 - 1)
 }
 
 fn add_sample(constants: &mut Vec<Constant>, ty: ValueType) -> Arg {

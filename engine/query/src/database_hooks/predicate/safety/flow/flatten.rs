@@ -158,6 +158,14 @@ impl Flattener<'_> {
                     let value = self.arg(call.args[usize::from(call.function.reads())], scope);
                     scope.vars.insert(*result, value);
                 }
+                // Here the result is the variable that the user wrote.
+                Clause::Function(
+                    Call { function: Function::REQUIRE_LIKE, args, .. },
+                    Binding::Scalar(result),
+                ) if let Arg::Var(untested) = args[0] => {
+                    let value = self.var(*result, scope);
+                    scope.vars.insert(untested, value);
+                }
                 _ => written.push(clause),
             }
         }

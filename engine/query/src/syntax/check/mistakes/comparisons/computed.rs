@@ -1,4 +1,6 @@
-//! Converts a result whose type only a row reveals, if patterns match it with the values of a typed attribute.
+//! Tests a result whose type only a row reveals, if patterns match it with the values of a typed attribute.
+//!
+//! Like an input, it is rejected and not converted, because its other uses and the claims of a policy must keep their values.
 
 use annals_db::ValueType;
 
@@ -19,7 +21,7 @@ pub(super) struct Computed<'q> {
 }
 
 impl<'q> Checker<'_, 'q> {
-    /// Notes `var` for [`Checker::convert_computed`], if `call` can bind it to several types.
+    /// Notes `var` for [`Checker::test_computed`], if `call` can bind it to several types.
     pub(super) fn note_computed(&mut self, call: &'q Call, var: VarId, returned: Types, scope: &Scope<'_>) {
         let Some(Some((_, binding))) = self.binders.get(&var) else { return };
         // A claim fails closed, and the others return stored values.
@@ -27,7 +29,7 @@ impl<'q> Checker<'_, 'q> {
             call.function,
             Function::Claim | Function::GetElse | Function::GetSome | Function::TxData | Function::Fulltext
         );
-        // A conversion removes the row of an element that is nil, so a pattern of this conjunction must do that too.
+        // The test removes the row of an element that is nil, so a pattern of this conjunction must do that too.
         let keeps_rows =
             matches!(binding, Binding::Scalar(_)) || scope.kind(var).types().stored().count() == 1;
         if returned.number_kinds() > 1 && keeps_rows && !is_excluded {
@@ -35,8 +37,8 @@ impl<'q> Checker<'_, 'q> {
         }
     }
 
-    /// Converts each noted variable that is matched with only one type. All uses must be known.
-    pub(super) fn convert_computed(&mut self) {
+    /// Tests each noted variable that is matched with only one type. All uses must be known.
+    pub(super) fn test_computed(&mut self) {
         for Computed { var, call, returned } in std::mem::take(&mut self.computed) {
             let expected = self.usages.expected(vec![(var, false)]);
             let matched =
@@ -44,7 +46,7 @@ impl<'q> Checker<'_, 'q> {
             let Some(ty) = matched.stored().next().filter(|ty| matched == (*ty).into()) else { continue };
             // No number is read as a string.
             if ty != ValueType::String && sample(ty).is_some() && returned.meets(matched) {
-                self.edits.convert_result(self.inference.query, call, var, ty);
+                self.edits.test_result(self.inference.query, call, var, ty);
             }
         }
     }
