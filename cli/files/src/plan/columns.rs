@@ -249,6 +249,14 @@ impl<'a> PlanBuilder<'a> {
                     Error::new(Code::InvalidArgument, message).hint(format!("{accept} accepts the loss"))
                 );
             }
+            Some(known) if *known == attribute && !self.schema.is_member(&ident) => {
+                self.skip(
+                    name,
+                    None,
+                    &format!("{ident} is not updated, because its :db/doc is not {EXACT_DOC:?}"),
+                );
+                return Ok(None);
+            }
             _ => return Ok(None),
         };
         let is_new = known.is_none();

@@ -93,11 +93,8 @@ pub async fn write(
 /// # Errors
 /// The databases cannot be listed.
 pub async fn flexibility(client: &Client, database: &str) -> Result<&'static str, Error> {
-    let mut databases = client.list_databases().await?;
-    if !databases.iter().any(|found| found.name == database) {
-        // The transactors do not know the databases of stores.
-        databases = client.databases_of_peers().await?;
-    }
+    // The transactors do not know the databases of stores, and a read at the level `session` must not need them.
+    let databases = client.databases_of_peers().await?;
     match databases.iter().find(|found| found.name == database).and_then(|found| found.options) {
         Some(options) if options.schema_flexibility() == SchemaFlexibility::Read => Ok("read"),
         Some(_) => Ok("write"),
