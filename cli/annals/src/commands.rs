@@ -58,7 +58,6 @@ use annals_operations::target::{INDEX_WAIT, is_standalone};
 use annals_server::process::ended;
 use annals_server::telemetry::writer::LastLines;
 use annals_transport::runtime::need_threads;
-use annals_wire::error::RECONNECT;
 use annals_wire::v1;
 use tokio::runtime::Builder;
 
@@ -255,12 +254,14 @@ async fn from_group_or_peers<T>(
         _ => "no transactor answered".to_string(),
     };
     let answer = peers.await.map_err(|error| {
-        // A peer server that has responded knows the cause.
-        if error.kind() == Kind::Forbidden || error.detail(RECONNECT).is_some() {
+        if error.kind() == Kind::Forbidden {
             return error;
         }
         Error::new(error.code(), format!("{why}, and {}", error.message()))
-            .hint("check that the servers are running, and that the profile's endpoints and certificates are correct")
+            .hint(
+                "check that the servers are running, and that the profile's endpoints and certificates are correct; \
+                 without a majority of the transactors, --read-level session lists possibly stale databases",
+            )
     })?;
     note(format_args!("{why}; showing information from the peer servers instead"));
     Ok(answer)

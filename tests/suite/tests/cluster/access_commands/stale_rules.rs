@@ -27,7 +27,7 @@ fn without_a_majority_an_admin_saves_the_log_and_is_audited() {
     folder.fails(&query, "ACCESS_STALE");
     assert!(folder.ok("status").contains("docs"));
     assert_eq!(
-        (folder.ok("db list"), folder.ok("log docs --read-level session")),
+        (folder.ok("db list --read-level session"), folder.ok("log docs --read-level session")),
         ("docs\n".to_owned(), log)
     );
     let is_recorded = |record: Value| record["operation"] == "Log" && record["stale_rules"] == true;
