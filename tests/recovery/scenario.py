@@ -108,6 +108,8 @@ class Scenario:
             self.live.await_ready(MEMBERS)
             steps.run_block(self.live)
         shutil.rmtree(self._old_volume(survivor))
+        if self.live.store:  # The new cluster has reused it.
+            self._claim_store(incident)
 
     def restore_snapshots(self, snapshots: Volumes) -> None:
         """Reverts any members by the runbook. The others keep their volumes."""
